@@ -1,4 +1,4 @@
-/** Chromium signs in to unmodified Gitea and oauth2-proxy through the OpenID provider. */
+/** Chromium signs in to unmodified Gitea, oauth2-proxy and express-openid-connect through the OpenID provider. */
 import assert from 'node:assert/strict';
 import { after, afterEach, before, test } from 'node:test';
 import { assertAccessible } from '@xylem/e2e-kit/pages';
@@ -6,6 +6,7 @@ import { computeTotp } from '@xylem/e2e-kit/totp';
 import { freeAddress, LocalOidcProvider } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
 import { signIn } from '../web/app-site.ts';
+import { startExpress, visitExpress } from './express-app.ts';
 import {
   enterGitea,
   GITEA_CALLBACK,
@@ -26,7 +27,7 @@ before(async () => {
   provider = await LocalOidcProvider.start(['family'], { client });
   const claims = { groupsClaim: 'groups', scopes: ['email', 'groups'] };
   const oidc = { issuer: provider.issuer, clientId: 'xylem', redirectUrl, ...claims };
-  apps = await OpenIdSite.start(root, ['git', 'notes', 'public', 'strict'], { oidc });
+  apps = await OpenIdSite.start(root, ['git', 'notes', 'public', 'strict', 'express'], { oidc });
   await apps.site.xylem('apps set public.localhost --public --title Recipes');
   await startOauth2Proxy(apps, 'notes');
   await startOauth2Proxy(apps, 'public');
@@ -184,6 +185,11 @@ test("the dialogs of an app follow another administrator's changes, and check a 
     await dialog.getByText(refusal).waitFor();
     assert.equal(await admin.locator('.confirmation').count(), 0);
   }
+});
+
+test('the first visit to an app with express-openid-connect starts one sign-in, and finishes it', async () => {
+  await Promise.all([startExpress(apps, 'express'), apps.addUser('eve', 'family')]);
+  assert.equal(await visitExpress(apps, 'express', 'eve'), '{"user":"eve","paths":["/","/callback","/"]}');
 });
 
 test('a public app sends a signed-out browser to the sign-in page, which names the app', async () => {

@@ -15,7 +15,6 @@ import { appName } from './app-name.ts';
 const REDIRECT_LOOP_MS = 5_000;
 const DETOUR = 'embedded apps';
 const DETOUR_MS = 300_000;
-const PROBE_MS = 5_000;
 const ENTRANCE = '/.xylem/enter';
 
 /** Whether a share link has led here. Anyone but a member who may open the app goes back to it as a guest. */
@@ -72,22 +71,20 @@ async function open(host: string): Promise<void> {
   const stored = JSON.parse(sessionStorage.getItem(DETOUR) ?? 'null') as Detour | null;
   const detour = stored !== null && Date.now() - stored.atMs < DETOUR_MS ? stored : undefined;
   const asked = decodeAddressPart(location.hash.slice(1));
-  if (asked === '' && detour?.tried.at(-1) === host)
-    return (await isReachable(host))
-      ? enter(host, { pass, embedder: detour.host }, '')
-      : location.replace(`/open/${detour.host}`);
+  if (asked === '' && detour?.tried.at(-1) === host) return enter(host, { pass, embedder: detour.host });
   const resumed = detour?.host === host ? detour : undefined;
   const [wanted, tried] = [asked === '' ? (resumed?.wanted ?? asked) : asked, resumed?.tried ?? []];
   const next = embedded.find((each) => !tried.includes(each));
   if (next !== undefined) {
     sessionStorage.setItem(DETOUR, JSON.stringify({ host, wanted, tried: [...tried, next], atMs: Date.now() }));
-    return location.replace(`/open/${next}`);
+    // The app's entrance continues with `next` if the browser can reach that, and otherwise returns here.
+    return enter(host, { pass, embedder: next, probes: 'true' });
   }
   sessionStorage.removeItem(DETOUR);
   if (!followsShareLink) detectRedirectLoop(host);
   const [target = ''] = wanted.split('#', 1);
-  const fragment = wanted.slice(target.length);
-  await enter(host, { pass, path: target, ...(fragment !== '' && { hasFragment: 'true' }) }, fragment);
+  // A root proxy of 0.8 drops the fragment without `hasFragment`.
+  await enter(host, { pass, path: target, hasFragment: 'true' }, wanted.slice(target.length));
 }
 
 function detectRedirectLoop(host: string): void {
@@ -102,19 +99,7 @@ function detectRedirectLoop(host: string): void {
   sessionStorage.setItem(key, `${Date.now()} ${returns}`);
 }
 
-/** A host without a DNS record or a trusted certificate would end the sign-in on the browser's error page. */
-function isReachable(host: string): Promise<boolean> {
-  return fetch(formatAppUrl(host, ENTRANCE), {
-    method: 'HEAD',
-    mode: 'no-cors',
-    signal: AbortSignal.timeout(PROBE_MS),
-  }).then(
-    () => true,
-    () => false,
-  );
-}
-
-async function enter(host: string, fields: Readonly<Record<string, string>>, fragment: string): Promise<void> {
+async function enter(host: string, fields: Readonly<Record<string, string>>, fragment = ''): Promise<void> {
   const { user = '', owner = '' } = session.value ?? {};
   const { userSince, followsOther } = trackUser(host, user);
   if (followsOther) await tellApp(host, { next: owner, entering: 'true' });

@@ -80,6 +80,10 @@ function startWiki(users: unknown[]) {
   return server;
 }
 
+function listLinks(html: string): readonly string[] {
+  return html.match(/(?<=<a href=")[^"]*/g) ?? [html];
+}
+
 describe('an app', () => {
   let world: World;
   let proxy: WorldProxy;
@@ -129,7 +133,7 @@ describe('an app', () => {
   async function signIn(origin = page(), pass?: string): Promise<string> {
     const body = new URLSearchParams({ pass: pass ?? (await passFor(HOST)), path: '/start?x=1' }).toString();
     const response = await send('/.xylem/enter', { origin }, { method: 'POST', body });
-    assert.equal(response.headers['refresh'], `0; url=http://${HOST}/start?x=1`, await text(response));
+    assert.deepEqual(listLinks(await text(response)), [`http://${HOST}/start?x=1`]);
     return response.headers['set-cookie']?.map((each) => each.split(';', 1)[0]).join('; ') ?? '';
   }
 
@@ -148,7 +152,6 @@ describe('an app', () => {
     const policyAt = async (path: string): Promise<string> =>
       String((await send(path, {}, { host: 'page:1234' })).headers['content-security-policy']);
     assert.match(await policyAt(`/open/${HOST}`), /form-action https:\/\/wiki\.apps\.example:1234 http:/);
-    assert.match(await policyAt(`/open/${HOST}`), /connect-src 'self' https:\/\/wiki\.apps\.example:1234 http:/);
     assert.match(
       await policyAt(`/open/${HOST}:666`),
       /connect-src 'self'( https?:\/\/\*:1234\/\.xylem\/leave){2}; form-action 'none'/,
@@ -352,11 +355,29 @@ describe('an app', () => {
     assert.deepEqual([...new Set(users)], ['alice']);
   });
 
+  test('answers an entry with a page that leads on, and that asks the app for no icon', async () => {
+    const [panel, open] = ['panel.apps.example', `${page()}/open/`];
+    const probed = `http://${panel}:${world.balancerPort}/.xylem/enter`;
+    for (const [fields, links, connectsTo] of [
+      [{}, [`http://${HOST}/`], ''],
+      [{ path: '.example/' }, [`http://${HOST}/`], ''],
+      [{ isGuest: 'true', path: '/a' }, [`http://${HOST}/a`], ''],
+      [{ embedder: panel }, [open + panel], ''],
+      [{ embedder: panel, probes: 'true' }, [probed, open + panel, open + HOST], ` ${probed}`],
+    ] as const) {
+      const body = new URLSearchParams({ pass: await passFor(HOST), ...fields }).toString();
+      const response = await send('/.xylem/enter', { origin: page() }, { method: 'POST', body });
+      const html = await text(response);
+      assert.deepEqual(listLinks(html), links);
+      assert.match(html, /<link rel="icon" href="data:,">/);
+      assert.ok(response.headers['content-security-policy']?.includes(`connect-src 'self'${connectsTo};`));
+    }
+  });
+
   test('gives its users no access to an app that it may embed', async () => {
     const host = 'panel.apps.example';
     const body = new URLSearchParams({ pass: await passFor(host), embedder: HOST }).toString();
     const { headers } = (await send('/.xylem/enter', { origin: page() }, { method: 'POST', body, host })).resume();
-    assert.equal(headers['refresh'], `0; url=${page()}/open/${HOST}`);
     const picture = { 'sec-fetch-site': 'same-site', 'sec-fetch-mode': 'no-cors', referer: `http://${HOST}/` };
     for (const [sent, status] of [
       [cookie, 401],

@@ -22,6 +22,7 @@ nav a { display: inline-block; margin: 0 0.5em 0.5em 0; padding: 0.6em 1em; bord
 border-radius: 7px; color: inherit; text-decoration: none }`;
 const FORM_OF_OTHER_USER =
   '<h1>The form was not sent</h1><p>It was filled in before you first opened this app here, so it may belong to someone else. If it is yours, reload this page to send it.</p><nav><a href="/">Open the app</a></nav>';
+const PROBE_MS = 5_000;
 const CHANNEL = "new BroadcastChannel('xylem-sign-in')";
 
 /**
@@ -105,7 +106,7 @@ export function createSignInRedirect(url: string): Page {
 }
 
 /** Continues to `url` with the page's own fragment, which may hold a secret and so never reaches a server. */
-export function createFragmentRedirect(url: string): Page {
+export function createRedirect(url: string): Page {
   return {
     title: 'Signed in',
     html: `<a href="${escapeHtml(url)}" hidden></a>`,
@@ -113,7 +114,26 @@ export function createFragmentRedirect(url: string): Page {
   };
 }
 
-/** Returns a page's HTML, and its Content-Security-Policy without `frame-ancestors`. */
+/**
+ * Continues to `url` if the browser gets any response from `probed`, and otherwise to `fallback`. A host without a DNS
+ * record or a trusted certificate would end a navigation on the browser's error page.
+ */
+export function createProbingRedirect(probed: string, url: string, fallback: string): Page {
+  return {
+    title: 'Signed in',
+    html: [probed, url, fallback].map((each) => `<a href="${escapeHtml(each)}" hidden></a>`).join(''),
+    connectsTo: probed,
+    script: `const [probed, url, fallback] = document.links;
+fetch(probed.href, { method: 'HEAD', mode: 'no-cors', signal: AbortSignal.timeout(${PROBE_MS}) })
+  .then(() => url, () => fallback)
+  .then(({ href }) => location.replace(href));`,
+  };
+}
+
+/**
+ * Returns a page's HTML, and its Content-Security-Policy without `frame-ancestors`. The empty icon keeps the browser from
+ * asking the app for one. An app may answer that request by starting a second sign-in, which replaces the first.
+ */
 export function renderPage({ title, html, script, connectsTo = '' }: Page): {
   readonly text: string;
   readonly policy: string;
@@ -121,9 +141,9 @@ export function renderPage({ title, html, script, connectsTo = '' }: Page): {
   const allow = (code: string): string => `'sha256-${hash('sha256', code, 'base64')}'`;
   return {
     text: `<!doctype html><html lang="en"><meta name="viewport" content="width=device-width">
-<title>${escapeHtml(title)}</title><style>${STYLE}</style>${html}<script>${script}</script>`,
+<link rel="icon" href="data:,"><title>${escapeHtml(title)}</title><style>${STYLE}</style>${html}<script>${script}</script>`,
     policy:
-      `default-src 'none'; script-src ${allow(script)}; style-src ${allow(STYLE)}; connect-src 'self' ${connectsTo}`.trim(),
+      `default-src 'none'; img-src data:; script-src ${allow(script)}; style-src ${allow(STYLE)}; connect-src 'self' ${connectsTo}`.trim(),
   };
 }
 

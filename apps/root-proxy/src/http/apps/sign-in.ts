@@ -1,6 +1,5 @@
 /** Authenticates requests for apps, and extends a browser's web UI login to an app's host name. */
 import { readBody, withDeadline } from '@xylem/net';
-import type { HeaderList } from '@xylem/http-proxy';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { checkSecondFactor } from '@xylem/proxy/auth/mfa-check';
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
@@ -14,7 +13,8 @@ import { explainCrossSiteRefusal, isForbiddenCrossOrigin, listFrameAncestors } f
 import { findPageTarget, isFromProgram, isNavigation, isOwnForm, mayLoadTab, readOrigin } from './fetch-metadata.ts';
 import { adviseOnCertificate, keyRequired } from './key-authenticator.ts';
 import {
-  createFragmentRedirect,
+  createProbingRedirect,
+  createRedirect,
   createSignedInPage,
   createSignInPrompt,
   createSignInRedirect,
@@ -104,7 +104,7 @@ export async function redeemSignInPass(request: AppRequest, deps: AppSignInDeps)
   const { seal } = deps.browsers;
   const form = await readWebUiForm(request, deps);
   // The browser has a share link's cookie, and the web UI has found no member to put in its place.
-  if (form.has('isGuest')) return continueToApp(request, deps, form, []);
+  if (form.has('isGuest')) return sendPage(exchange, 200, chooseNextPage(request, deps, form));
   const [issuedAt = '', token = ''] = seal?.decrypt(form.get('pass') ?? '', `pass ${host}`)?.split(' ') ?? [];
   if (seal === undefined || token === '' || Date.now() - Number(issuedAt) > PASS_MS)
     throw signInRequired(request, deps);
@@ -115,7 +115,7 @@ export async function redeemSignInPass(request: AppRequest, deps: AppSignInDeps)
   const untilMs = Math.max(session.notAfterMs, session.issuedAtMs + (request.app.signInTtlMs ?? 0));
   const cookie = ['Set-Cookie', formatSessionCookie(sealed, untilMs, exchange.headers, 'Lax')] as const;
   const handover = beginHandover(request, nameOwner(session), form.has('followsOther'));
-  return continueToApp(request, deps, form, [cookie, ...handover]);
+  return sendPage(exchange, 200, chooseNextPage(request, deps, form), [cookie, ...handover]);
 }
 
 /** Clears what the browser keeps of a user who has signed out, or whom another user has replaced. */
@@ -125,32 +125,23 @@ export async function serveLeave(request: AppRequest, deps: AppSignInDeps): Prom
   await request.exchange.respond({ status: 204, reason: undefined, headers }, undefined);
 }
 
-async function continueToApp(
-  { exchange, scheme, authority }: AppRequest,
-  { browsers: { page } }: AppSignInDeps,
-  form: URLSearchParams,
-  extra: HeaderList,
-): Promise<void> {
+/**
+ * Returns the page that follows an entry. An HTTP redirect would not do: the CSP of the web UI's form would apply to the
+ * whole redirect chain, and the app may redirect anywhere.
+ */
+function chooseNextPage(request: AppRequest, { browsers }: AppSignInDeps, form: URLSearchParams): Page {
+  const { scheme, host, authority } = request;
   const path = form.get('path') ?? '/';
-  if (path === APP_SIGN_IN_PATH)
-    return sendPage(exchange, 200, createSignedInPage(Number(form.get('userSince'))), extra);
-  // The web UI passes through the apps that another app embeds, and then continues with that app.
-  const embedder = form.get('embedder');
-  const { href } = new URL(
-    embedder === null
-      ? `${scheme}://${authority}${path.startsWith('/') ? path : '/'}`
-      : `${formatOrigin(scheme, page)}/open/${encodeURIComponent(embedder)}`,
-  );
-  if (form.has('hasFragment')) return sendPage(exchange, 200, createFragmentRedirect(href), extra);
-  const headers = [
-    // Use Refresh rather than an HTTP redirect. The CSP of the web UI's form would apply to the whole redirect chain,
-    // and the app may redirect anywhere.
-    ['Refresh', `0; url=${href}`],
-    ...extra,
-    ['Cache-Control', 'no-store'],
-    ['Content-Length', '0'],
-  ] as const;
-  await exchange.respond({ status: 200, reason: undefined, headers }, undefined);
+  if (path === APP_SIGN_IN_PATH) return createSignedInPage(Number(form.get('userSince')));
+  // The web UI passes back and forth between an app and each app that it embeds. This field names the next one.
+  const next = encodeURIComponent(form.get('embedder') ?? '');
+  if (next === '') return createRedirect(new URL(`${scheme}://${authority}${path.startsWith('/') ? path : '/'}`).href);
+  const home = new URL(formatOrigin(scheme, browsers.page));
+  const open = `${home.origin}/open/`;
+  if (!form.has('probes')) return createRedirect(open + next);
+  // The web UI cannot test this itself, because Chromium keeps a public page from an address in the local network.
+  const probed = formatOrigin(scheme, `${next}:${home.port}`) + APP_SIGN_IN_PATH;
+  return createProbingRedirect(probed, open + next, open + host);
 }
 
 /** Xylem's own header takes precedence, because `Proxy-Authorization` may be meant for another proxy. */
