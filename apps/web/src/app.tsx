@@ -1,4 +1,5 @@
 import { useEffect } from 'preact/hooks';
+import { keepsOpener } from '@xylem/base';
 import { mayOpen, Navigation } from './navigation.tsx';
 import { followsShareLink, OpenScreen } from './open/open.tsx';
 import { endMarkedLogins, endMarkedLoginsLater, isSignOutUnfinished } from './receipts.ts';
@@ -37,6 +38,16 @@ const SCREENS = new Map<string, ScreenName>([
 /** Whether the page approves a login on another machine, possibly after returning from single sign-on. */
 const isDeviceApproval =
   screen.value === 'device' || `device:${new URLSearchParams(location.search).get('state')}` in sessionStorage;
+
+/** Whether another website may hold a reference to this window, with which it could watch or redirect the console. */
+const mayHaveOpener = keepsOpener(path.value);
+
+/** Loads the address anew, which cuts off the opener. An address that has no screen and would keep it leads home. */
+function cutOffOpener(): null {
+  if (keepsOpener(location.pathname) && location.pathname === path.value) location.replace('/');
+  else location.reload();
+  return null;
+}
 
 async function enter(): Promise<void> {
   // Check for a sign-in link first, because loadSession removes the link from the URL.
@@ -83,6 +94,7 @@ function Page() {
   if (path.value === '/openid/authorize') return <LazyScreen name="OpenIdScreen" />;
   if (session.value === null && !followsShareLink) return <SignInScreen />;
   if (session.value === null || screen.value === 'open') return <OpenScreen />;
+  if (mayHaveOpener) return cutOffOpener();
   return (
     <div class="frame">
       <a class="skip" href="#main">

@@ -413,7 +413,8 @@ async function completeSingleSignOn(): Promise<void> {
     },
   );
   localStorage.removeItem(HAS_SIGNED_OUT);
-  location.replace(from);
+  // `Page` reloads at this address once the session has loaded. A path can start with two slashes.
+  history.replaceState(undefined, '', location.origin + from);
 }
 
 /** Ends every login that this browser has had. Never rejects. */

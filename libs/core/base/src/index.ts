@@ -53,6 +53,7 @@ export {
 } from './network.ts';
 export type { Subnet } from './network.ts';
 export { MAX_NETWORKS_PER_AGENT, MAX_NODES_PER_AGENT, MAX_PORTS_PER_NODE } from './node-limits.ts';
+export { keepsOpener } from './opener.ts';
 export { formatPortRange, isPort, isUdp, portNumber, parsePort, parsePortRange, formatPort, udpPort } from './port.ts';
 export type { PortRange } from './port.ts';
 export {

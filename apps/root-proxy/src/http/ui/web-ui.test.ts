@@ -125,6 +125,24 @@ describe('the web UI', () => {
     assert.equal((await browser.ask('GET', '/assets/none.js')).status, 404);
   });
 
+  test("cuts a window off from its opener, except on the way of an app's sign-in", async () => {
+    for (const [method, path, expected] of [
+      ['GET', '/open/wiki.example', 'unsafe-none'],
+      ['GET', '/openid/authorize?client_id=a', 'unsafe-none'],
+      ['POST', '/openid/authorize', 'unsafe-none'],
+      ['GET', '/signed-in?code=a', 'unsafe-none'],
+      ['GET', '/', 'same-origin'],
+      ['GET', '/apps?/open/', 'same-origin'],
+      ['GET', '/device', 'same-origin'],
+      ['GET', '/signed-in/users', 'same-origin'],
+      ['GET', '/at/p1/open/wiki.example', 'same-origin'],
+      ['GET', '/at/p2/open/wiki.example', 'same-origin'],
+    ] as const) {
+      const { headers } = await fetch(`http://127.0.0.1:${p1.ports.public}${path}`, { method, redirect: 'manual' });
+      assert.equal(headers.get('cross-origin-opener-policy'), expected, path);
+    }
+  });
+
   test('reveals nothing to unauthenticated clients', async () => {
     const browser = new Browser(p1);
     for (const path of ['session', 'program']) assert.equal((await browser.ask('GET', `/api/${path}`)).status, 401);

@@ -1,7 +1,7 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Readable, Transform } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { UNANSWERED, CountQuota, findJsonExcess, parseJson } from '@xylem/base';
+import { UNANSWERED, CountQuota, findJsonExcess, keepsOpener, parseJson } from '@xylem/base';
 import { readBody } from '@xylem/net';
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
@@ -14,7 +14,7 @@ import { HttpStatusError, RegistryBusyError, SecondFactorRequiredError, Unanswer
  * Returns the Content-Security-Policy. Inline styles are allowed because the terminal needs them, but inline scripts
  * are not.
  *
- * @param formsTo The value of `form-action`. Scripts may also connect there, to check that it is reachable.
+ * @param formsTo The value of `form-action`.
  * @param connectsTo Further sources for `connect-src`.
  */
 export function contentSecurityPolicy(formsTo = "'none'", ...connectsTo: readonly string[]): string {
@@ -23,7 +23,7 @@ export function contentSecurityPolicy(formsTo = "'none'", ...connectsTo: readonl
     "script-src 'self'",
     "style-src 'self' 'unsafe-inline'",
     "img-src 'self' data:",
-    ["connect-src 'self'", ...(formsTo === "'none'" ? [] : [formsTo]), ...connectsTo].join(' '),
+    ["connect-src 'self'", ...connectsTo].join(' '),
     `form-action ${formsTo}`,
     "base-uri 'none'",
     "frame-ancestors 'none'",
@@ -76,7 +76,9 @@ export function sendResponse(
   body: Buffer | string,
   headers: OutgoingHttpHeaders,
 ): void {
-  response.writeHead(status, { ...HEADERS, 'Content-Length': Buffer.byteLength(body), ...headers });
+  // Browsers apply the policy to redirects and errors too.
+  const opener = keepsOpener(response.req.url ?? '') && { 'Cross-Origin-Opener-Policy': 'unsafe-none' };
+  response.writeHead(status, { ...HEADERS, ...opener, 'Content-Length': Buffer.byteLength(body), ...headers });
   response.end(response.req.method === 'HEAD' ? undefined : body);
 }
 
