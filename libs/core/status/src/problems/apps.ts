@@ -1,4 +1,5 @@
-import { suggest } from '@xylem/base';
+import { quoteShellWord, suggest } from '@xylem/base';
+import type { Remedy } from '@xylem/base';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { describeExpiry } from './credentials.ts';
@@ -29,24 +30,28 @@ export async function checkApps(call: Call): Promise<readonly Finding[]> {
  */
 export async function checkAppKeys(call: Call): Promise<readonly Finding[]> {
   return (await fetchApps(call)).flatMap(({ host, keys }) =>
-    keys.flatMap(({ name, createdAt, expiresAt }) => {
+    keys.flatMap((key) => {
+      const { name, createdAt, expiresAt } = key;
       const leftMs = Date.parse(expiresAt) - Date.now();
       const isLongLived = Date.parse(expiresAt) - Date.parse(createdAt) >= LONG_LIVED_MS;
       if (!isLongLived || leftMs >= EXPIRY_WARNING_MS) return [];
       return found('app-key-expiring', {
         what: `app ${host}`,
         cause: `its key ${name} ${describeExpiry(leftMs)}`,
-        remedy: [
-          suggest(
-            'share-app',
-            host,
-            'if access is still needed,',
-            'if access is still needed, create a new key with xylem apps share',
-          ),
-          suggest('unshare-app', `${host} ${name}`, 'then'),
-        ],
+        remedy: [suggestReplacement(host, key), suggest('unshare-app', `${host} ${name}`, 'then')],
         subjects: [`${host} (${name})`],
       });
     }),
   );
+}
+
+/** Repeats the key's limits, without which the new key would open the whole app from anywhere. */
+function suggestReplacement(host: string, { pathPrefix, sources, isCertificate }: admin.AppKey): Remedy {
+  const limits = [
+    ...(pathPrefix === '' ? [] : ['--path', pathPrefix]),
+    ...sources.flatMap((source) => ['--source', source]),
+    ...(isCertificate === true ? ['--certificate', 'FILE'] : []),
+  ];
+  const lead = `if access is still needed, to create a key${limits.length > 0 ? ' with the same limits' : ''},`;
+  return suggest('share-app', [host, ...limits].map(quoteShellWord).join(' '), lead);
 }

@@ -345,8 +345,8 @@ const TABLE = {
       suggest(
         'share-app',
         '',
-        'to create a new key and revoke the old one,',
-        'create a new key with xylem apps share, and revoke the old key with: xylem apps unshare',
+        'to create a new key with the same limits and revoke the old one,',
+        'create a new key with the same limits, and revoke the old key; for the commands, run: xylem doctor',
       ),
     ),
     link: '/apps',
