@@ -116,7 +116,8 @@ export function addPublishCommand(program: Command, terminal: Terminal): void {
     });
   command('rm <port|host>', 'stop publishing a port or host and close its connections')
     .option('--key <name>', 'revoke only this key', once)
+    .option(...ADMIN_DIR_OPTION)
     .action(async (at: string, { key }: PublishFlags, self: Command) => {
-      terminal.out(await unpublish(loadClientConfig(connectionFlags(self)), at, key));
+      terminal.out(await unpublish(selectSharingClient(connectionFlags(self)), at, key));
     });
 }

@@ -442,17 +442,30 @@ const sharedKey = z.object({ key: z.object({ secret: z.string() }) });
 const AS_LOCAL_ADMIN: typeof PERFORMERS = {
   ...PERFORMERS,
   async publish(deployment, { place, key = '' }) {
-    const { stdout } = await changeAppKey(deployment, 'share', deployment.places[place], '--name', key, '--json');
+    const { stdout } = await runAsLocalAdmin(
+      deployment,
+      'apps',
+      'share',
+      deployment.places[place],
+      '--name',
+      key,
+      '--json',
+    );
     deployment.publicationKeys.set(`${place} ${key}`, sharedKey.parse(JSON.parse(stdout)).key.secret);
   },
-  unpublish: (deployment, { place, key = '' }) => changeAppKey(deployment, 'unshare', deployment.places[place], key),
+  unpublish(deployment, { place, key }) {
+    const at = deployment.places[place];
+    return place === 'published-app'
+      ? runAsLocalAdmin(deployment, 'apps', 'unshare', at, key ?? '')
+      : runAsLocalAdmin(deployment, 'publish', 'rm', at, ...(key === undefined ? [] : ['--key', key]));
+  },
 };
 
-function changeAppKey(
+function runAsLocalAdmin(
   { programs, registry, root }: ModelDeployment,
   ...args: readonly string[]
 ): Promise<{ readonly stdout: string }> {
-  return programs.run('apps', ...args, '--admin-dir', registry.adminDirectory, '--root', root);
+  return programs.run(...args, '--admin-dir', registry.adminDirectory, '--root', root);
 }
 
 /** The statuses with which the registry refuses these actions for good. */

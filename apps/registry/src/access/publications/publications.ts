@@ -250,8 +250,7 @@ export class PublicationService {
       throw notFoundError('invalid', `${at} ${cause}`, suggest('see-app', at));
     }
     const publication = activePolicy.rules.published.get(at);
-    const isAdmin =
-      activePolicy.isAdmin(user) || (user.startsWith(ADMIN_PREFIX) && findSharedAppHost(at) !== undefined);
+    const isAdmin = activePolicy.isAdmin(user) || user.startsWith(ADMIN_PREFIX);
     if (publication === undefined || (publication.user !== user && !isAdmin))
       throw notFoundError('invalid', `you have not published anything at ${at}`, suggest('see-publications'));
     if (keyName !== undefined && publication.keys?.some(({ name }) => name === keyName) !== true)
