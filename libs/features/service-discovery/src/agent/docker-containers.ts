@@ -186,6 +186,9 @@ function readContainer(
   if (typeof ports === 'string') return ports;
   const nodeName = setting('name') ?? name.replaceAll(/[_.]/g, '-');
   const usesHostNetwork = networks['host'] !== undefined;
+  // A container in one of these networks can neither publish a port nor join another network.
+  const sole = ['host', 'none'].find((network) => networks[network] !== undefined);
+  const outside = sole === undefined ? '' : ` outside the ${sole} network,`;
   if (Object.keys(networks).length === 0)
     return `it has no network of its own; if it uses another container's, move its labels there, and list its ports in ${PREFIX}ports`;
   if (route === 'rootless' || (route === 'published' && !usesHostNetwork)) {
@@ -200,9 +203,7 @@ function readContainer(
       );
     const port = formatPort(missing ?? ports[0] ?? 80);
     const cause = missing === undefined ? 'it publishes no port' : `port ${port} is not published`;
-    // The engine discards --publish in the host network.
-    const where = usesHostNetwork ? 'outside the host network, ' : '';
-    return `${cause}, and the agent uses published ports with this engine; run the container ${where}with an option such as --publish 127.0.0.1::${port}`;
+    return `${cause}, and the agent uses published ports with this engine; run the container${outside} with an option such as --publish 127.0.0.1::${port}`;
   }
   const wanted = setting('network') ?? offeredNetwork;
   const [host] = Object.entries(networks)
@@ -214,7 +215,9 @@ function readContainer(
     .filter(Boolean);
   if (host) return buildDiscoveredNode(nodeName, host, ports, PREFIX);
   if (wanted === undefined) return 'it has no IP address; run the container with an option such as --network bridge';
-  return `it has no IP address in the Docker network ${quote(wanted)}; add that network to the container`;
+  const remedy =
+    sole === undefined ? 'add that network to the container' : `run the container${outside} in that network`;
+  return `it has no IP address in the Docker network ${quote(wanted)}; ${remedy}`;
 }
 
 /** Maps each published port of a container to its address on this machine. */
