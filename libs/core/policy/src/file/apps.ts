@@ -155,7 +155,10 @@ export const appSchema = z
     const rest = { ...others, ...(exclusive === 'true' && { exclusive }) };
     const name = formatAppTarget(target);
     if (!isHttps && (caText ?? pins ?? rest.serverName) !== undefined) {
-      const message = `${name} has ca, pin or serverName, which need HTTPS; write upstream: https://${name}`;
+      const unset = Object.entries({ ca: caText, pin: pins, serverName: rest.serverName })
+        .flatMap(([option, value]) => (value === undefined ? [] : `--unset ${option}`))
+        .join(' ');
+      const message = `${name} has ca, pin or serverName, which need HTTPS; write upstream: https://${name}, or remove them, as in: xylem apps set HOST http://${name} ${unset}`;
       context.addIssue({ code: 'custom', message });
     }
     if (caText !== undefined && pins !== undefined)
