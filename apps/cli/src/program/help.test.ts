@@ -166,7 +166,7 @@ it('the code of every command is in a folder and a file of its name', () => {
   );
 });
 
-it('every remedy in the sources names a documented command, and options that exist', () => {
+it('every remedy in the sources names a documented command, with its required options and no unknown ones', () => {
   const program = createProgram({ out: () => undefined, note: () => undefined, color: false }, FEATURES);
   const root = join(import.meta.dirname, '../../../..');
   const files = globSync(
@@ -176,22 +176,25 @@ it('every remedy in the sources names a documented command, and options that exi
   const remedies = files
     .filter((file) => !file.endsWith('.test.ts'))
     .flatMap((file) => [
-      ...readFileSync(join(root, file), 'utf8').matchAll(/\w: (?:sudo )?xylem((?: [a-z-][a-z\d-]*)+)/g),
+      ...readFileSync(join(root, file), 'utf8').matchAll(/\w: (?:sudo )?xylem((?: [a-z-][a-z\d-]*)+)(?=(.*))/g),
     ])
-    .map(([, words]) => words.trim());
-  const exists = (command, [word, ...rest]) => {
+    .map(([, words, more]) => ({ words: words.trim(), line: words + more }));
+  const isComplete = ({ options }, line) =>
+    line.includes('--help') || options.every(({ mandatory, long }) => !mandatory || line.includes(long));
+  const exists = (command, [word, ...rest], line) => {
+    if (!isComplete(command, line)) return false;
     if (word === undefined || word === '--' || word === '--help') return true;
     if (word.startsWith('--'))
-      return [...command.options, ...program.options].some(({ long }) => long === word) && exists(command, rest);
+      return [...command.options, ...program.options].some(({ long }) => long === word) && exists(command, rest, line);
     const next = command
       .createHelp()
       .visibleCommands(command)
       .find((each) => [each.name(), ...each.aliases()].includes(word));
-    return next ? exists(next, rest) : command.commands.length === 0 || command.registeredArguments.length > 0;
+    return next ? exists(next, rest, line) : command.commands.length === 0 || command.registeredArguments.length > 0;
   };
   assert.ok(remedies.length > 100);
   assert.deepEqual(
-    [...new Set(remedies)].filter((remedy) => !exists(program, remedy.split(' '))),
+    remedies.filter(({ words, line }) => !exists(program, words.split(' '), line)),
     [],
   );
 });
