@@ -46,8 +46,20 @@ async function startCa() {
   return { pebble, address, keys };
 }
 
-/** Runs the manual's script with Pebble's DNS server as the provider, and returns the manual's `web` keys. */
-async function runLego({ directory, ca, dns }: Pebble, home: string, options = ''): Promise<object> {
+/** The options that skip the wait for DNS and force a renewal, in lego 4 and in lego 5. */
+const LEGO_4 = { noWait: '--dns.disable-cp', renew: '--days 9999 --no-random-sleep' };
+const LEGO_5 = {
+  noWait: '--dns.propagation.disable-ans --dns.propagation.disable-rns',
+  renew: '--renew-force --no-random-sleep',
+};
+
+/**
+ * Runs the manual's script with Pebble's DNS server as the provider, and returns the manual's `web` keys. It uses the
+ * first lego in PATH, which may be 4 or 5.
+ */
+async function runLego({ directory, ca, dns }: Pebble, home: string, isRenewal = false): Promise<object> {
+  const { stdout: help } = await promisify(execFile)('lego', ['--help']);
+  const { noWait, renew } = help.includes('migrate') ? LEGO_5 : LEGO_4;
   const provider = join(home, 'provider');
   const record = String.raw`"{\"host\":\"$2\",\"value\":\"$3\"}"`;
   writeFileSync(provider, `#!/bin/sh\ncurl -sf --noproxy '*' -d ${record} ${dns.management}/set-txt\n`, {
@@ -56,8 +68,8 @@ async function runLego({ directory, ca, dns }: Pebble, home: string, options = '
   const relocate = (text: string): string =>
     text.replaceAll('/var/lib/xylem', home).replaceAll('/var/lib/lego', `${home}/lego`);
   const script = relocate(SCRIPT)
-    .replace('--dns cloudflare', `--server ${directory} --dns exec --dns.resolvers ${dns.address} --dns.disable-cp`)
-    .replace(/\$action$/m, `$action ${options}`);
+    .replace('--dns cloudflare', `--server ${directory} --dns exec --dns.resolvers ${dns.address} ${noWait}`)
+    .replaceAll(/lego (?:run "\$@"|"\$@" renew)/g, (command) => (isRenewal ? `${command} ${renew}` : command));
   const env = { PATH: process.env['PATH'], LEGO_CA_CERTIFICATES: ca, EXEC_PATH: provider };
   await promisify(execFile)('sh', ['-c', script], { env, timeout: WAIT_MS });
   return parse(relocate(KEYS)).web;
@@ -106,7 +118,7 @@ test('xylem server stops naming the apps that the wildcard covers, and follows i
   assert.match(doctor, /ok +web certificate: \d+ days left/);
   assert.match(doctor, /ok +web certificate of p1: \d+ days left.*; it serves only \*\.apps\.example$/m);
 
-  await runLego(pebble, machine.home, '--days 9999 --no-random-sleep');
+  await runLego(pebble, machine.home, true);
   await eventually(
     async () => (await awaitNames(pebble, address, 'wiki.apps.example', WILDCARD)).serialNumber !== serialNumber,
   );
