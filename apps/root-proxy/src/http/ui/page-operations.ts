@@ -6,12 +6,13 @@ import type { WebAsset } from '@xylem/web';
 import { SIGN_ON_CALLBACK_PATH, cliCallbackUrl } from '@xylem/api';
 import type { WebAppProxy } from '../apps/apps.ts';
 import { explainToBrowser, showsPage } from '../apps/error-pages.ts';
-import { APP_LEAVE_PATH, formatOrigin } from '../apps/sign-in.ts';
+import { APP_LEAVE_PATH, APP_SIGN_IN_PATH, formatOrigin } from '../apps/sign-in.ts';
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
 import { contentSecurityPolicy, sendResponse } from '@xylem/proxy/http/respond';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import { webOperation } from '@xylem/proxy/operations/operation';
 import type { Operation, WebCall } from '@xylem/proxy/operations/operation';
+import { findFormPostClient, refuseMistypedIssuer } from './openid-pages.ts';
 
 const OPEN = '/open/';
 const YEAR = 'public, max-age=31536000, immutable';
@@ -54,6 +55,7 @@ async function sendFile({ path, request, response }: WebCall, { apps, browsers }
     });
   }
   if (path.startsWith('/api/')) throw new HttpStatusError(404, 'Not found.');
+  refuseMistypedIssuer(path, formatOrigin('https', browsers.page));
   const files = await loadWebAssets();
   const isAsset = path.startsWith('/assets/');
   const file = files.get(isAsset ? path : '/index.html');
@@ -75,8 +77,10 @@ async function sendFile({ path, request, response }: WebCall, { apps, browsers }
  * UI's port, because other ports may be untrusted.
  */
 function findFormAction(path: string, request: IncomingMessage, apps: PageServices['apps']): string {
-  const host = path.startsWith(OPEN) ? path.slice(OPEN.length) : '';
-  return host.includes(':') || !apps.isApp(host) ? "'none'" : formatSources(host, request);
+  const [host, target] = path.startsWith(OPEN)
+    ? [path.slice(OPEN.length), '']
+    : [findFormPostClient(request.url ?? ''), APP_SIGN_IN_PATH];
+  return host.includes(':') || !apps.isApp(host) ? "'none'" : formatSources(host, request, target);
 }
 
 function formatSources(host: string, { headers }: IncomingMessage, path = ''): string {
