@@ -91,7 +91,7 @@ function Page() {
   if (screen.value === 'sign-in-again') return <LazyScreen name="SignInWindowScreen" />;
   // Render nothing during the session request, so that the layout does not flash before the sign-in screen.
   if (session.value === undefined) return null;
-  if (path.value === '/openid/authorize') return <LazyScreen name="OpenIdScreen" />;
+  if (path.value.startsWith('/openid/')) return <LazyScreen name="OpenIdScreen" />;
   if (session.value === null && !followsShareLink) return <SignInScreen />;
   if (session.value === null || screen.value === 'open') return <OpenScreen />;
   if (mayHaveOpener) return cutOffOpener();

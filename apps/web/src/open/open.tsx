@@ -59,15 +59,17 @@ interface Detour {
   readonly atMs: number;
 }
 
+/** Returns the pass with which the user enters an app, and the apps that it embeds. */
+export async function fetchPass(host: string): Promise<{ pass: string; embedded?: readonly string[] }> {
+  const { user = '', notAfterMs } = session.value ?? {};
+  const response = await apiRequest('POST', '/api/app', JSON.stringify({ host }));
+  const answer = (await response.json()) as { pass: string; receipt?: string };
+  keepReceipt(`${host} ${notAfterMs} ${user}`, user, answer.receipt);
+  return answer;
+}
+
 async function open(host: string): Promise<void> {
-  const user = session.value?.user ?? '';
-  const answer = await apiRequest('POST', '/api/app', JSON.stringify({ host }));
-  const {
-    pass,
-    embedded = [],
-    receipt,
-  } = (await answer.json()) as { pass: string; embedded?: readonly string[]; receipt?: string };
-  keepReceipt(`${host} ${session.value?.notAfterMs} ${user}`, user, receipt);
+  const { pass, embedded = [] } = await fetchPass(host);
   const stored = JSON.parse(sessionStorage.getItem(DETOUR) ?? 'null') as Detour | null;
   const detour = stored !== null && Date.now() - stored.atMs < DETOUR_MS ? stored : undefined;
   const asked = decodeAddressPart(location.hash.slice(1));
@@ -99,14 +101,14 @@ function detectRedirectLoop(host: string): void {
   sessionStorage.setItem(key, `${Date.now()} ${returns}`);
 }
 
-async function enter(host: string, fields: Readonly<Record<string, string>>, fragment = ''): Promise<void> {
+export async function enter(host: string, fields: Readonly<Record<string, string>>, fragment = ''): Promise<void> {
   const { user = '', owner = '' } = session.value ?? {};
   const { userSince, followsOther } = trackUser(host, user);
   if (followsOther) await tellApp(host, { next: owner, entering: 'true' });
   submit(host, { ...fields, userSince, ...(followsOther && { followsOther: 'true' }) }, fragment);
 }
 
-function submit(host: string, fields: Readonly<Record<string, string>>, fragment = ''): void {
+export function submit(host: string, fields: Readonly<Record<string, string>>, fragment = ''): void {
   const form = document.createElement('form');
   form.method = 'post';
   form.action = formatAppUrl(host, ENTRANCE) + fragment;

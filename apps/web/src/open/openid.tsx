@@ -1,4 +1,5 @@
 /** Answers an app's OpenID authorization request. The registry decides; this page only supplies the login. */
+import { path } from '../route.ts';
 import { apiRequest, postWithoutSession, session } from '../session.ts';
 import { askForFreshSignIn } from '../sign-in/fresh-sign-in.tsx';
 import { SignInScreen } from '../sign-in/sign-in.tsx';
@@ -6,6 +7,8 @@ import { Logo } from '../ui/logo.tsx';
 import { Problem } from '../ui/problem.tsx';
 import { ONCE, useQuery } from '../ui/query.tsx';
 import { appName } from './app-name.ts';
+import { enter, fetchPass, submit } from './open.tsx';
+import { SignOutScreen } from './sign-out.tsx';
 
 interface Answer {
   readonly outcome: 'redirect' | 'needs-login' | 'refused';
@@ -13,15 +16,26 @@ interface Answer {
   /** Why the request is refused: a message or an error. */
   readonly detail: unknown;
   readonly app: string;
+  /** Set if a page of this app must post the fields in the fragment of `location`. */
+  readonly postingHost?: string | undefined;
 }
 
 /** The sessionStorage key of the request for which a sign-in was asked. Single sign-on leaves the page in between. */
 const ASKED = 'openid sign-in';
 
 export function OpenIdScreen() {
+  return path.value === '/openid/logout' ? <SignOutScreen /> : <AuthorizationScreen />;
+}
+
+function AuthorizationScreen() {
   const isSignedIn = Boolean(session.value);
   const answer = useQuery([isSignedIn], () => authorize(isSignedIn).catch(refuse), ONCE).value;
-  const { outcome, location = '', detail } = answer.value ?? {};
+  const { outcome, location = '', detail, postingHost } = answer.value ?? {};
+  const goBack = (event: Event): void => {
+    if (postingHost === undefined) return;
+    event.preventDefault();
+    submit(postingHost, { isGuest: 'true', callback: location });
+  };
   if (outcome === 'needs-login') return <SignInScreen reauthenticate={demandsAuthentication()} />;
   const name = appName.value || 'the app';
   return (
@@ -30,14 +44,14 @@ export function OpenIdScreen() {
         <Logo />
         <h1>{outcome === 'refused' ? `You cannot sign in to ${name}` : `Signing in to ${name}…`}</h1>
         <Problem of={detail} isInForm />
-        {outcome !== undefined && (
+        {(outcome === 'refused' || (outcome !== undefined && postingHost === undefined)) && (
           <div class="ways">
             {/* A phone may open another app only after a tap. */}
             <a class="button" href={outcome === 'refused' ? '/apps' : location}>
               {outcome === 'refused' ? 'Your apps' : 'Continue'}
             </a>
             {outcome === 'refused' && location !== '' && (
-              <a class="button" href={location}>
+              <a class="button" href={location} onClick={goBack}>
                 Back to {name}
               </a>
             )}
@@ -48,8 +62,8 @@ export function OpenIdScreen() {
   );
 }
 
-function refuse(detail: unknown, location = ''): Answer {
-  return { outcome: 'refused', location, detail, app: '' };
+function refuse(detail: unknown): Answer {
+  return { outcome: 'refused', location: '', detail, app: '' };
 }
 
 /** Whether a session at the single sign-on provider, which may be of any age, is not enough for the app. */
@@ -65,13 +79,20 @@ async function authorize(isSignedIn: boolean): Promise<Answer> {
   appName.value = answer.app;
   if (answer.outcome === 'redirect') {
     sessionStorage.removeItem(ASKED);
-    location.replace(answer.location);
+    if (answer.postingHost === undefined) location.replace(answer.location);
+    else await postResponse(answer.postingHost, answer.location);
   }
   if (answer.outcome !== 'needs-login') return answer;
   if (isSignedIn && !(await askForFreshSignIn('The app asks you to sign in again.')))
-    return refuse('The app needs a new sign-in.', answer.location);
+    return { ...answer, outcome: 'refused', detail: 'The app needs a new sign-in.' };
   sessionStorage.setItem(ASKED, query);
   return isSignedIn ? authorize(true) : answer;
+}
+
+/** A code also opens the app, whose prompt for a sign-in would otherwise interrupt the form. */
+async function postResponse(host: string, callback: string): Promise<void> {
+  if (!new URLSearchParams(callback.split('#')[1]).has('code')) return submit(host, { isGuest: 'true', callback });
+  await enter(host, { pass: (await fetchPass(host)).pass, callback });
 }
 
 async function send(isSignedIn: boolean, body: object): Promise<Answer> {

@@ -9,6 +9,7 @@ import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import { parseProxyAuthorization } from '../connect/proxy-authorization.ts';
 import type { ProxyAuthorization } from '../connect/proxy-authorization.ts';
 import { bodyTooLarge, MAX_FORM_BYTES } from '@xylem/proxy/http/respond';
+import { createCallbackForm } from './callback-form.ts';
 import { explainCrossSiteRefusal, isForbiddenCrossOrigin, listFrameAncestors } from './cors.ts';
 import { findPageTarget, isFromProgram, isNavigation, isOwnForm, mayLoadTab, readOrigin } from './fetch-metadata.ts';
 import { adviseOnCertificate, keyRequired } from './key-authenticator.ts';
@@ -103,7 +104,7 @@ export async function redeemSignInPass(request: AppRequest, deps: AppSignInDeps)
   const { exchange, host } = request;
   const { seal } = deps.browsers;
   const form = await readWebUiForm(request, deps);
-  // The browser has a share link's cookie, and the web UI has found no member to put in its place.
+  // The browser keeps the cookie that it has, such as a share link's, if the web UI has no member to put in its place.
   if (form.has('isGuest')) return sendPage(exchange, 200, chooseNextPage(request, deps, form));
   const [issuedAt = '', token = ''] = seal?.decrypt(form.get('pass') ?? '', `pass ${host}`)?.split(' ') ?? [];
   if (seal === undefined || token === '' || Date.now() - Number(issuedAt) > PASS_MS)
@@ -131,7 +132,8 @@ export async function serveLeave(request: AppRequest, deps: AppSignInDeps): Prom
  */
 function chooseNextPage(request: AppRequest, { browsers }: AppSignInDeps, form: URLSearchParams): Page {
   const { scheme, host, authority } = request;
-  const path = form.get('path') ?? '/';
+  const [path, callback] = [form.get('path') ?? '/', form.get('callback')];
+  if (callback !== null) return createCallbackForm(callback);
   if (path === APP_SIGN_IN_PATH) return createSignedInPage(Number(form.get('userSince')));
   // The web UI passes back and forth between an app and each app that it embeds. This field names the next one.
   const next = encodeURIComponent(form.get('embedder') ?? '');
