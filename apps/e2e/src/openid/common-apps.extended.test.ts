@@ -39,11 +39,12 @@ const follow = (message) => apps.site.xylem(/.*run: xylem (apps openid .*)/.exec
 before(async () => {
   root = await freeAddress();
   apps = await OpenIdSite.start(root, ['notes']);
-  upstream = createServer(async (request, response) => {
+  const echo = async (request, response) => {
     const { method, url } = request;
     const fields = Object.fromEntries(new URLSearchParams(method === 'POST' ? await text(request) : url.split('?')[1]));
     response.writeHead(200, { 'content-type': 'text/plain; charset=utf-8' }).end(JSON.stringify({ method, ...fields }));
-  });
+  };
+  upstream = createServer((request, response) => void echo(request, response));
   await once(upstream.listen(apps.port('notes'), '127.0.0.1'), 'listening');
   await apps.addUser('ada', 'family');
   client = await apps.addClient('notes', `http://${HOST}:${apps.site.port}/callback`);

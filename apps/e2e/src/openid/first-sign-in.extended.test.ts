@@ -9,7 +9,7 @@ import { pipeline } from 'node:stream';
 import { after, before, test } from 'node:test';
 import { openBrowser } from '@xylem/e2e-kit/browser';
 import { findDownload, freeAddress, LocalOidcProvider } from '@xylem/testkit';
-import { WAIT_MS } from '@xylem/testkit/deadlines';
+import { PROMPT_MS, WAIT_MS } from '@xylem/testkit/deadlines';
 import { signIn } from '../web/app-site.ts';
 import { startExpress, visitExpress } from './express-app.ts';
 import { OpenIdSite } from './real-apps.ts';
@@ -149,7 +149,7 @@ test('with a public web UI and apps in the local network, a sign-in includes the
   const page = await browser.newPage();
   page.setDefaultTimeout(WAIT_MS);
   await page.goto(apps.origin());
-  const notice = `fetch('${apps.origin('board.home')}/.xylem/leave', { mode: 'no-cors', signal: AbortSignal.timeout(5000) })`;
+  const notice = `fetch('${apps.origin('board.home')}/.xylem/leave', { mode: 'no-cors', signal: AbortSignal.timeout(${PROMPT_MS}) })`;
   assert.equal(await page.evaluate(`${notice}.then(() => 'sent', () => 'blocked')`), 'blocked');
 
   await page.goto(`${apps.origin('board.home')}/today#top`, { waitUntil: 'commit' });

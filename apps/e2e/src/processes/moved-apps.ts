@@ -18,6 +18,7 @@ import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '@xylem/base';
 import { Rig, USER, xylemCommand } from '@xylem/harness';
+import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { findRelease, releaseCommand } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
 
@@ -69,7 +70,7 @@ function drop(expression: string): void {
 async function load(app: App, path = '/'): Promise<string> {
   const [host, { addresses }] = [`${app}.apps.test`, app === 'forwarded' ? withoutTunnel : proxy];
   const headers = { host, 'xylem-authorization': `Bearer ${rig.accessToken}` };
-  const options = { servername: host, headers, rejectUnauthorized: false, signal: AbortSignal.timeout(30_000) };
+  const options = { servername: host, headers, rejectUnauthorized: false, signal: AbortSignal.timeout(WAIT_MS) };
   const [response] = (await once(get(`https://${addresses.public}${path}`, options), 'response')) as [IncomingMessage];
   return text(response);
 }

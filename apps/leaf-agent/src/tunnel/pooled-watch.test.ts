@@ -55,6 +55,6 @@ for (const [name, setting, seen, lookups, reads] of [
   ['a lossy link', { row: (second) => 2 + (second % 5) }, {}, 14, 69],
   ['a server that keeps answering', { row: silent, isAnswering: true }, {}, 14, 0],
 ])
-  test(`the watch of pooled connections judges ${name}`, async (t) => {
+  test(`the watch of pooled connections judges ${name as string}`, async (t) => {
     assert.deepEqual(await watch(t, setting), { seen, lookups, reads });
   });

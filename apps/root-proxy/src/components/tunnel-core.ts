@@ -82,14 +82,13 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
   telemetry.metrics.observe(METRIC.registryDown, () =>
     registryMonitor.listFailed().map((address) => ({ labels: { address }, value: 1 })),
   );
-  const hasBucket = context.storage !== undefined;
   const everyProxy = new EveryProxy({ peers, runner, link, callRegistry: (...call) => roster.callRegistry(...call) });
   const roster: ClusterRoster = new ClusterRoster({
     proxy,
     domain,
     tls,
     addresses,
-    hasBucket,
+    hasBucket: context.storage !== undefined,
     link,
     peers: everyProxy,
   });

@@ -78,7 +78,7 @@ test("an app on the agent's machine is checked without a connection", LINUX, asy
     server.accepted = 0;
     await once(server.listen(listen.path ?? { ...listen, port: 0 }), 'listening');
     const { port } = server.address();
-    const address = listen.path === undefined ? `${host}:${port}` : `unix:${path}`;
+    const address = listen.path === undefined ? `${host as string}:${port}` : `unix:${path}`;
     const found = await checkOne(t, address);
     const own = connect(listen.path ?? { port, host: listen.host === '127.0.0.2' ? listen.host : '127.0.0.1' });
     const [number] = await once(own, 'data');

@@ -28,7 +28,7 @@ for (const [name, reached, local, authority, expected, port] of [
   ["the server's address replaces the site proxy's", [ATTIC, OLD, NEW], undefined, [], [NEW]],
   ["a server on another port of the site proxy's machine is dialled", [], [ATTIC], ['unasked'], [ATTIC], 7_200],
 ])
-  test(`after an agent's restart, ${name}`, async (t) => {
+  test(`after an agent's restart, ${name as string}`, async (t) => {
     const options = { directory: makeDirectory(t), askAuthority: async () => authority };
     const earlier = new ServerLocator(options);
     for (const ip of reached) earlier.remember(SERVER, ip);

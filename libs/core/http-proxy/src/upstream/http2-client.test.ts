@@ -134,11 +134,11 @@ for (const [name, code, isReset, expected] of [
   ['resets every stream', 'INTERNAL_ERROR', (number) => number === 1, [RESET, RESET, 2]],
   ['refuses every stream, like all others', 'REFUSED_STREAM', () => true, [RESET, RESET, RESET]],
 ])
-  test(`requests on a connection that ${name} end as ${expected.join(', ')}`, async (t) => {
+  test(`requests on a connection that ${name as string} end as ${expected.join(', ')}`, async (t) => {
     let count = 0;
     const { send, sessions } = await startNumbered(t, (stream, number) => {
       if (!isReset(number, (count += 1))) return false;
-      stream.close(constants[`NGHTTP2_${code}`]);
+      stream.close(constants[`NGHTTP2_${code as string}`]);
       return true;
     });
     assert.deepEqual([await send(), await send(), await send()], expected);

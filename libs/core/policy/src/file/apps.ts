@@ -1,6 +1,6 @@
 /** Parses and serializes the entries of a policy's `apps` section. */
 import { X509Certificate } from 'node:crypto';
-import { parseDuration, quoteAscii } from '@xylem/base';
+import { parseDuration, quoteAscii, suggest } from '@xylem/base';
 import * as z from 'zod';
 import type { AppOptions, AppTrust, WebApp } from '../rules/types.ts';
 import { formatAppTarget, parseApp } from './grammar.ts';
@@ -158,7 +158,8 @@ export const appSchema = z
       const unset = Object.entries({ ca: caText, pin: pins, serverName: rest.serverName })
         .flatMap(([option, value]) => (value === undefined ? [] : `--unset ${option}`))
         .join(' ');
-      const message = `${name} has ca, pin or serverName, which need HTTPS; write upstream: https://${name}, or remove them, as in: xylem apps set HOST http://${name} ${unset}`;
+      const { command } = suggest('edit-app', `HOST http://${name} ${unset}`);
+      const message = `${name} has ca, pin or serverName, which need HTTPS; write upstream: https://${name}, or remove them, as in: ${command}`;
       context.addIssue({ code: 'custom', message });
     }
     if (caText !== undefined && pins !== undefined)
