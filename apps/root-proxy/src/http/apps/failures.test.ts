@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { ForwardingError } from '@xylem/http-proxy';
 import { NotConnectedError } from '@xylem/proxy/routing/in-process';
 import { describeAppFailure } from './failures.ts';
 
@@ -18,5 +19,22 @@ test("a failed dial never gets a status that a client takes for the app's verdic
   })) {
     const { status, cause } = describeAppFailure(new NotConnectedError(outcome, 'why'), undefined);
     assert.deepEqual([status, cause], [expected, outcome]);
+  }
+});
+
+test('only a signed-in user and the log get the details of a failure behind the root proxy', () => {
+  const outcomes = ['no-such-node', 'no-such-leaf', 'leaf-offline', 'invalid', 'refused', 'timed-out', 'denied'];
+  const errors = [
+    ...outcomes.map((outcome) => new NotConnectedError(outcome, 'private')),
+    ...['not-http', 'certificate-name', 'tunnel-lost'].map((failure) => new ForwardingError(failure, 'private')),
+  ];
+  const app = { leaf: 'home', node: 'nas', port: 80 };
+  for (const authMethod of ['sign-in', 'key', 'public']) {
+    for (const error of errors) {
+      const { text, detail, cause } = describeAppFailure(error, { authMethod, app });
+      assert.equal(/private|nas/.test(text), authMethod === 'sign-in', `${authMethod}, ${cause}: ${text}`);
+      assert.match(detail, /private/);
+    }
+    assert.match(describeAppFailure(new ForwardingError('bad-request', 'why'), { authMethod, app }).text, /why/);
   }
 });

@@ -73,6 +73,17 @@ export function describeAppFailure(error: unknown, request: AppRequest | undefin
       detail: error.message,
     };
   }
+  const failure = describeUpstreamFailure(error, request);
+  if (failure === undefined || request?.authMethod === 'sign-in') return failure;
+  // Visitors learn only the cause. The details name nodes and certificates, and quote what the server has sent.
+  if (failure.status >= 500)
+    return { ...failure, text: `Cannot forward the request to the app (${failure.cause}). Try again later.\n` };
+  return failure.status === 403
+    ? { ...failure, text: 'Access to this app is restricted. Ask its publisher.\n' }
+    : failure;
+}
+
+function describeUpstreamFailure(error: unknown, request: AppRequest | undefined): AppFailure | undefined {
   if (error instanceof ForwardingError) return upstreamFailure(error.status, error.failure, error.message, request);
   if (!(error instanceof NotConnectedError)) return undefined;
   const { status: connectStatus, reason } = rejectionForOutcome(error.outcome, error.message);
@@ -80,12 +91,9 @@ export function describeAppFailure(error: unknown, request: AppRequest | undefin
   const problem = DIAL_PROBLEMS[error.outcome];
   if (problem !== undefined) return upstreamFailure(status, error.outcome, `${problem} (${reason})`, request);
   const headers: HeaderList = [['Xylem-Outcome', error.outcome]];
-  // Hide the denial message from anonymous visitors. It reveals the node's name, and suggests a remedy that they cannot
-  // use.
-  const isHidden = request !== undefined && request.authMethod !== 'sign-in' && error.outcome === 'denied';
   return {
     status,
-    text: `${isHidden ? 'Access to this app is restricted. Ask its publisher.' : reason}\n`,
+    text: `${reason}\n`,
     headers,
     // Giving the user access would not help, so the error page must not advise that.
     cause: error.reason === 'agent-too-old' ? error.reason : error.outcome,
