@@ -7,8 +7,13 @@ const client = { host: 'a.example', secretHash: 'x', redirectUris: ['https://a.e
 
 test('a refused token request is explained, unless a sign-in has merely ended', () => {
   for (const [code, basic, body, expected, secretHash = 'x'] of [
-    ['invalid_client', 'a%2Eexample:b', '', /wrong client secret.*set a.example --new-secret$/],
-    ['invalid_client', '', 'client_id=a.example', /no client secret.*set a.example --no-secret$/],
+    ['invalid_client', 'a%2Eexample:b', '', /wrong client secret; anyone can cause this.*set a.example --new-secret$/],
+    [
+      'invalid_client',
+      '',
+      'client_id=a.example',
+      /no client secret; anyone can cause this.*set a.example --no-secret$/,
+    ],
     ['invalid_client', '', 'client_id=a.example&client_secret=b', /its client has none/, 'none'],
     ['invalid_client', 'wiki:b', '', /client ID "wiki"; set it to a.example$/],
     ['invalid_grant', 'a.example:b', 'grant_type=authorization_code', /refused: why$/],
@@ -21,12 +26,14 @@ test('a refused token request is explained, unless a sign-in has merely ended', 
   }
 });
 
-test("the command for an unregistered address keeps the others, and holds the new one only at the app's host", () => {
+test("the command for an unregistered address keeps the others, and holds the new one only at the app's origin", () => {
   for (const [detail, expected] of [
     ['http://a.example/x', 'https://a.example/x'],
     ['https://a.example/$(id)', "'https://a.example/$(id)'"],
     ['https://b.example/x', 'ADDRESS'],
     ['https://a.example/*', 'ADDRESS'],
+    ['https://a.example:8443/x', 'ADDRESS'],
+    ['other.app://a.example/x', 'ADDRESS'],
   ])
     assert.equal(
       explainFailure({ reason: 'address', detail }, client).split('run: ')[1],

@@ -69,23 +69,28 @@ export function explainFailure({ reason, detail }: Failure, client: OpenIdClient
   const { host, redirectUris } = client;
   const line = (cause: string, ...remedies: readonly (Remedy | string)[]): string =>
     formatExplanation(explain(cause, ...remedies));
-  const newSecret = (lead: string): Remedy => suggest('replace-openid-secret', `${host} --new-secret`, lead);
   if (reason === 'other') return detail;
   if (reason === 'client-id') return line(`the app sent the client ID ${JSON.stringify(detail)}`, `set it to ${host}`);
   if (reason === 'address') {
-    // Anyone may have sent the address, so a command that is ready to paste never leads away from the app.
-    const args = formatClientArguments(host, [...redirectUris, toOwnAddress(detail, host) ?? 'ADDRESS']);
+    // Anyone may have sent the address, so a command that is ready to paste never leads away from the app,
+    // not even to another scheme or port of its host.
+    const own = toOwnAddress(detail, host) ?? '';
+    const origin = URL.parse(own)?.origin;
+    const isAtKnownOrigin = own.startsWith('https://') && redirectUris.some((uri) => URL.parse(uri)?.origin === origin);
+    const args = formatClientArguments(host, [...redirectUris, isAtKnownOrigin ? own : 'ADDRESS']);
     return line(
       `the app wants to return to ${JSON.stringify(detail)}, which is not registered`,
       suggest('edit-openid-client', args, "if that is the app's own address,"),
     );
   }
-  if (needsNoSecret(client))
-    return line('the app sent a secret, but its client has none', newSecret('to give the client one,'));
+  // Anyone may have sent the request, and these commands lock out an app that works, or remove its protection.
+  const ifBroken = 'anyone can cause this, so only if sign-in fails';
+  const newSecret = suggest('replace-openid-secret', `${host} --new-secret`, `${ifBroken},`);
+  if (needsNoSecret(client)) return line('the app sent a secret, but its client has none', newSecret);
   return detail === 'missing'
     ? line(
         'the app sent no client secret',
-        suggest('edit-openid-client', `${host} --no-secret`, 'if the app cannot keep one,'),
+        suggest('edit-openid-client', `${host} --no-secret`, `${ifBroken} and the app cannot keep a secret,`),
       )
-    : line('the app sent a wrong client secret', newSecret('to get a new one,'));
+    : line('the app sent a wrong client secret', newSecret);
 }
