@@ -114,7 +114,9 @@ test('skips a container that cannot be reached, with the remedy', async () => {
   assert.match(await discover(ROOTLESS, onHost), /port 443 is not published.*outside the host network/);
   assert.match(await discover({}, { NetworkSettings: { Networks: { none: {} } } }), /no IP address; .*--network/);
   assert.match(await discover({}, onHost, { network: 'xylem' }), /outside the host network, in that network$/);
-  assert.match(await discover({}, { NetworkSettings: { Networks: {} } }), /another container's, move its labels/);
+  const unlisted = { NetworkSettings: { Networks: {} } };
+  assert.match(await discover({}, { ...unlisted, Ports: [] }), /another container's, move its labels/);
+  assert.equal(await discover(ROOTLESS, unlisted), await discover(ROOTLESS));
   assert.equal(await discover({ ...ROOTLESS, ServerVersion: '29.5.0' }, onHost), '443=localhost:443');
   assert.equal(await discover(DESKTOP, onHost), '443=localhost:443');
   assert.match(await discover(DESKTOP, { Ports: [{ ...WIKI.Ports[1], PublicPort: 9_102 }] }), /metrics address/);

@@ -189,10 +189,11 @@ function readContainer(
   // A container in one of these networks can neither publish a port nor join another network.
   const sole = ['host', 'none'].find((network) => networks[network] !== undefined);
   const outside = sole === undefined ? '' : ` outside the ${sole} network,`;
-  if (Object.keys(networks).length === 0)
+  const published = listPublishedPorts(container);
+  // Rootless Podman may list no network for a container that has one.
+  if (Object.keys(networks).length === 0 && published.size === 0)
     return `it has no network of its own; if it uses another container's, move its labels there, and list its ports in ${PREFIX}ports`;
   if (route === 'rootless' || (route === 'published' && !usesHostNetwork)) {
-    const published = listPublishedPorts(container);
     const missing = listed === undefined ? undefined : ports.find((port) => !published.has(port));
     if (published.size > 0 && missing === undefined)
       return buildDiscoveredNode(
