@@ -16,6 +16,8 @@ for (const [name, responses, expected, host = 'x.home.test', lastAsked = host] o
   ['glue is preferred to the local answer for a name server', [GLUED, FOUND], ['192.0.2.1']],
   ['an alias is looked up afresh', [REFERRAL, ALIAS, FOUND], ['192.0.2.1'], 'x.home.test', 'vm.provider.example'],
   ['a name without an address has none', [REFERRAL, {}, FOUND], []],
+  ['an authoritative response is no referral', [{ ...REFERRAL, flags: dnsPacket.AUTHORITATIVE_ANSWER }, FOUND], []],
+  ['a truncated response is no answer', [{ ...FOUND, flags: dnsPacket.TRUNCATED_RESPONSE }], []],
   ['an error is no answer', [{ ...FOUND, flags: 5 }], []],
   ['the answer to another query is ignored', [{ ...FOUND, isForOtherQuery: true }], []],
   ['endless referrals end', [...Array(8).fill(REFERRAL), FOUND], []],

@@ -27,7 +27,8 @@ const MAX_QUERIES = 8;
 const SERVERS_ASKED = 2;
 /** The response size that avoids IP fragmentation on almost every path. */
 const MAX_RESPONSE_BYTES = 1_232;
-const RCODE_MASK = 0x0f;
+/** The response code, and the flag of a truncated response, which must be ignored (RFC 2181, 9). */
+const FAILURE_FLAGS = 0x0f | dnsPacket.TRUNCATED_RESPONSE;
 
 const SYSTEM: AuthorityLookup = {
   findNameServers: (domain) => new CaresResolver({ timeout: LOOKUP_MS, tries: 1 }).resolveNs(`${domain}.`),
@@ -63,7 +64,8 @@ async function followReferrals(
     if (alias === undefined) {
       const glue = [...readRecords(response.additionals, 'A'), ...readRecords(response.additionals, 'AAAA')];
       const delegates = readRecords(response.authorities, 'NS');
-      if (delegates.length === 0) break;
+      // An authoritative response without an address may still list the zone's own servers (RFC 2308, 2.2).
+      if (delegates.length === 0 || ((response.flags ?? 0) & dnsPacket.AUTHORITATIVE_ANSWER) !== 0) break;
       servers = glue.length > 0 ? glue : await locate(delegates);
     } else [name, servers] = [alias, undefined];
   }
@@ -76,7 +78,7 @@ function readRecords(records: readonly Answer[] | undefined, type: AddressType |
   );
 }
 
-/** Sends one query. Rejects unless the server answers it without an error. */
+/** Sends one query. Rejects unless the server answers it in full and without an error. */
 async function ask(
   server: string,
   port: number,
@@ -94,7 +96,7 @@ async function ask(
     socket.send(query);
     const [bytes] = (await once(socket, 'message', { signal })) as [Buffer];
     const response = dnsPacket.decode(bytes);
-    if (response.id === id && ((response.flags ?? 0) & RCODE_MASK) === 0) return response;
+    if (response.id === id && ((response.flags ?? 0) & FAILURE_FLAGS) === 0) return response;
     throw new Error(`${server} did not answer the query for ${question.name}`);
   } finally {
     socket.close();
