@@ -4,7 +4,11 @@ import { findFormPostClient, refuseMistypedIssuer } from './openid-pages.ts';
 
 test('a mistyped issuer gets 404 with the right one, and the pages of the web UI are served', () => {
   const discovery = '/.well-known/openid-configuration';
-  const refusal = { status: 404, message: /issuer is https:\/\/a.example\/openid,/ };
+  const refusal = {
+    status: 404,
+    message: /issuer is https:\/\/a.example\/openid,/,
+    headers: { 'Access-Control-Allow-Origin': '*' },
+  };
   for (const path of [
     ...['', '/', '/oidc', '/openid/', `/openid${discovery}`].map((issuer) => issuer + discovery),
     ...['/openid', '/openid/', '/openid/jwks', '/.well-known/oauth-authorization-server/openid'],

@@ -16,6 +16,8 @@ export function refuseMistypedIssuer(path: string, home: string): void {
   throw new HttpStatusError(
     404,
     `This is no address of the OpenID provider. Its issuer is ${home}${OPENID_PATHS.issuer}, and its discovery URL is ${home}${OPENID_PATHS.discovery}`,
+    // Otherwise a single-page app would report a CORS failure.
+    { 'Access-Control-Allow-Origin': '*' },
   );
 }
 
