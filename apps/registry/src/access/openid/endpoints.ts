@@ -24,7 +24,7 @@ import { formatAppOrigin } from './redirect-uris.ts';
 import { readLogin } from './sign-ins.ts';
 import { findReturnAddress, readClientId } from './sign-out.ts';
 import type { OpenIdSigningKeys } from './signing-keys.ts';
-import { diagnoseTokenError, dropScope, readCredentials } from './token-request.ts';
+import { diagnoseTokenError, dropScope, moveBareClientId, readCredentials } from './token-request.ts';
 
 export interface OpenIdEndpointDeps extends Omit<ExchangeDeps, 'limitTokens'> {
   readonly activePolicy: ActivePolicy;
@@ -81,7 +81,6 @@ export class OpenIdEndpoints {
 
   async answer(request: wire.OpenIdRequest): Promise<wire.OpenIdResponse> {
     const { method, path, authorization, contentType, host } = request;
-    const headers = { ...(authorization && { authorization }), ...(contentType && { 'content-type': contentType }) };
     if (!APP_ROUTES.includes(`${method} ${path}`) || /[^ -~]/.test(authorization + contentType))
       return refuse(400, 'invalid method, path or header');
     if (!(await this.#hasClients())) return refuse(404, NO_CLIENTS);
@@ -91,6 +90,8 @@ export class OpenIdEndpoints {
     const { clients } = this.#deps;
     const [issuer, credentials] = [clients.issuers.at(host), readCredentials(authorization, fields)];
     const exchange = new OpenIdExchange(this.#deps, credentials);
+    const kept = path === OPENID_PATHS.token ? moveBareClientId(authorization, fields) : authorization;
+    const headers = { ...(kept && { authorization: kept }), ...(contentType && { 'content-type': contentType }) };
     // The library serves the discovery document at the top level.
     const own = path === OPENID_PATHS.discovery ? path.slice(OPENID_PATHS.issuer.length) : path;
     const sent = { method, path: own, headers, body: method === 'POST' ? dropScope(fields) : '' };
@@ -101,7 +102,9 @@ export class OpenIdEndpoints {
       if (failure !== undefined) await clients.failures.note(client, failure);
     } else if (path === OPENID_PATHS.token && exchange.client && host)
       await clients.noteIssuer(exchange.client, issuer);
-    return { status: response.status, body: response.body, challenge: response.headers['www-authenticate'] ?? '' };
+    // A refused Authorization header gets a challenge (RFC 6749, 5.2), even if the library has not seen it.
+    const basic = response.status === 401 && kept !== authorization ? `Basic realm="${issuer}"` : '';
+    return { status: response.status, body: response.body, challenge: response.headers['www-authenticate'] ?? basic };
   }
 
   async authorize(request: wire.AuthorizeOpenIdRequest): Promise<wire.AuthorizeOpenIdResponse> {

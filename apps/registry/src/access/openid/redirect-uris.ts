@@ -1,10 +1,14 @@
 import { RegistryRequestError } from '@xylem/operations/errors';
+import { needsNoSecret } from '../../store/records/openid-records.ts';
 import type { OpenIdClientRecord } from '../../store/records/openid-records.ts';
 import type { Issuers } from './issuers.ts';
 
 const MAX_REDIRECT_URIS = 16;
 const MAX_LENGTH = 512;
 const LOOPBACK = /^(?:localhost|127\.[\d.]+|\[::1\])$/;
+const LOOPBACK_PORT = /(?<=^http:\/\/(?:localhost|127\.0\.0\.1|\[::1\])):\d+(?=[/?]|$)/;
+
+type Registration = Pick<OpenIdClientRecord, 'host' | 'redirectUris'> & { readonly secretHash?: string };
 
 /**
  * Checks the addresses to which sign-ins may return, and expands paths to the app's own URL. An address is kept as it was
@@ -40,9 +44,13 @@ export function parseRedirectUris(written: readonly string[], appUrl: string): s
  */
 export function resolveRedirect(
   asked: string,
-  { host, redirectUris }: Pick<OpenIdClientRecord, 'host' | 'redirectUris'>,
+  { host, redirectUris, secretHash = '' }: Registration,
   issuers: Issuers,
 ): string | undefined {
+  // A desktop app listens on whichever port is free (RFC 9700, 4.1.3).
+  const portless = asked.replace(LOOPBACK_PORT, '');
+  if (needsNoSecret({ secretHash }) && portless !== asked && redirectUris.includes(portless))
+    return URL.canParse(asked) ? asked : undefined;
   const wanted = redirectUris.includes(asked) ? asked : toHttps(asked);
   const findPath = (uri: string, among: readonly string[]): string | undefined => {
     const [, origin, path] = /^(https:\/\/[^/?]+)(.*)$/.exec(uri) ?? [];

@@ -20,6 +20,18 @@ export function readCredentials(authorization: string, fields: URLSearchParams):
 }
 
 /**
+ * Many clients without a secret send their ID by HTTP Basic, with an empty password, which the library would refuse.
+ * Moves such an ID into `fields`, and returns the Authorization header that remains.
+ */
+export function moveBareClientId(authorization: string, fields: URLSearchParams): string {
+  const { clientId, secret } = readCredentials(authorization, new URLSearchParams());
+  if (clientId === '' || secret !== '' || fields.getAll('client_id').some((id) => id !== clientId))
+    return authorization;
+  fields.set('client_id', clientId);
+  return '';
+}
+
+/**
  * A refresh keeps the granted scope (RFC 6749, 3.3). The library would refuse an app that repeats its first request's
  * scope, if that had a value which was ignored, such as `offline_access`.
  */
