@@ -1,5 +1,7 @@
 /** The parts of an authorization request that are handled outside the library. */
 import { isRecentLogin } from '../../accounts/users/issue-times.ts';
+import type { Issuers } from './issuers.ts';
+import { formatAppOrigin } from './redirect-uris.ts';
 import type { Login } from './sign-ins.ts';
 
 export const RESPONSE_MODES = ['query', 'fragment', 'form_post'];
@@ -31,6 +33,16 @@ export function replaceFormPost(params: URLSearchParams): boolean {
   if (params.getAll('response_mode').join() !== 'form_post') return false;
   params.set('response_mode', 'fragment');
   return true;
+}
+
+/**
+ * A `form_post` comes from the app's origin at the current port, and an app takes no form from another origin. A callback
+ * at any of the server's ports therefore moves there. At other ports of the app's host, another program expects it.
+ */
+export function chooseFormTarget(target: string, host: string, issuers: Pick<Issuers, 'all' | 'current'>): string {
+  const { origin } = new URL(target);
+  const isOwn = issuers.all.some((issuer) => formatAppOrigin(host, issuer) === origin);
+  return isOwn ? formatAppOrigin(host, issuers.current) : target;
 }
 
 /** Gives a response the scheme and the port of `target`, which is all in which the app's own address may differ. */

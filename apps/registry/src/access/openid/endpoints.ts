@@ -7,6 +7,7 @@ import type { OpenIdClientRecord } from '../../store/records/openid-records.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import {
   RESPONSE_MODES,
+  chooseFormTarget,
   dropReauthentication,
   formatErrorResponse,
   readErrorDescription,
@@ -20,7 +21,6 @@ import type { Failure } from './failures.ts';
 import { callHandler } from './in-process-http.ts';
 import type { InProcessResponse } from './in-process-http.ts';
 import type { createProvider } from './provider.ts';
-import { formatAppOrigin } from './redirect-uris.ts';
 import { readLogin } from './sign-ins.ts';
 import { findReturnAddress, readClientId } from './sign-out.ts';
 import type { OpenIdSigningKeys } from './signing-keys.ts';
@@ -124,9 +124,7 @@ export class OpenIdEndpoints {
     const answer = { outcome, detail, location: '', app: this.#nameApp(client) };
     if (location === '' || client === undefined || redirect === undefined) return answer;
     if (!isFormPost) return { ...answer, location: redirectTo(redirect.target, location) };
-    // The form comes from the app's origin at the current port, and an app takes no form from another origin.
-    const isOwn = new URL(redirect.target).hostname === client.host;
-    const target = isOwn ? formatAppOrigin(client.host, clients.issuers.current) : redirect.target;
+    const target = chooseFormTarget(redirect.target, client.host, clients.issuers);
     return { ...answer, location: redirectTo(target, location), postingHost: client.host };
   }
 
