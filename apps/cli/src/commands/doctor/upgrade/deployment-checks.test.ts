@@ -25,6 +25,7 @@ function check({ status = {}, policy = 'rules: []', users = [], ...facts }) {
     agents: [],
     usersWithoutScim: [],
     receivers: [],
+    openIdAppsAfterMove: [],
     auditGaps: [],
     ...facts,
   })
@@ -72,7 +73,13 @@ for (const [name, facts, ...expected] of [
     },
     'fail notifications: of-bob',
   ],
-  ['a site proxy', { status: { siteProxies: { entries: [{ name: 's1' }] } } }, 'warn site proxies: s1'],
+  [
+    'a site proxy',
+    { status: { siteProxies: { entries: [{ name: 's1', address: '10.0.0.2:443' }] } } },
+    'warn site proxies: s1',
+    'warn site proxies: s1 (now 10.0.0.2:443)',
+  ],
+  ['an OpenID client after a move', { openIdAppsAfterMove: ['git.example'] }, 'warn openid: git.example'],
   ['a rollback', { status: { control: { registry: 'r1', problems: [{ component: 'rollback' }] } } }, 'fail store: r1'],
   ['a lost service', { auditGaps: ['root proxy p2 is stopped'] }, 'fail services: root proxy p2 is stopped'],
   [

@@ -37,6 +37,8 @@ export interface DeploymentFacts {
   /** The enabled single sign-on users whom SCIM cannot deactivate. */
   readonly usersWithoutScim: readonly string[];
   readonly receivers: readonly admin.Receiver[];
+  /** The apps with an OpenID client, if the server has had another address. */
+  readonly openIdAppsAfterMove: readonly string[];
   /** Why a search of the whole audit log is incomplete. */
   readonly auditGaps: readonly string[];
 }
@@ -194,6 +196,20 @@ const CHANGES: readonly Check[] = [
     find: ({ status }) => status.siteProxies?.entries.map(({ name }) => name) ?? [],
     effect: 'the upgrade revokes each of these whose site, or its last machine, was removed after the proxy had joined',
     remedy: 'to keep such a proxy, join it again under a new name',
+  },
+  {
+    state: 'warn',
+    what: 'site proxies',
+    find: ({ status }) => status.siteProxies?.entries.map(({ name, address }) => `${name} (now ${address})`) ?? [],
+    effect: "by default, these advertise the address of their machine's default route instead of its first address",
+    remedy: 'if agents reach one on another interface, set its siteProxy.advertise',
+  },
+  {
+    state: 'warn',
+    what: 'openid',
+    find: ({ openIdAppsAfterMove }) => openIdAppsAfterMove,
+    effect: 'if these apps still call an earlier address of the server, their tokens get the issuer of that address',
+    remedy: 'to keep their issuer, first give them the current address in the discovery URL and every endpoint',
   },
   {
     state: 'fail',

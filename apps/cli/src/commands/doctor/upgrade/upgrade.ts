@@ -19,6 +19,7 @@ import type { admin } from '@xylem/wire/admin';
 import { UpgradeService } from '@xylem/wire/upgrade';
 import type { Command } from 'commander';
 import { fetchAgents, fetchUsers } from '../../../shared/admin/admin-lists.ts';
+import { fetchIssuerUsers } from '../../../shared/admin/issuer-usage.ts';
 import { selectLocalServices } from '../../../shared/host/local-services.ts';
 import { resolveAccess } from '../../../shared/admin/fleet-access.ts';
 import type { FleetAccess } from '../../../shared/admin/fleet-access.ts';
@@ -78,6 +79,7 @@ async function fetchFacts(registry: Registry, fleet: FleetAccess): Promise<Deplo
     users,
     usersWithoutScim: await fetchUsersWithoutScim(registry, users),
     receivers: receivers?.receivers ?? [],
+    openIdAppsAfterMove: (await fetchOpenIdAppsAfterMove(registry).catch(ignoreUnimplemented)) ?? [],
     auditGaps: silent,
   };
 }
@@ -106,6 +108,13 @@ async function fetchUsersWithoutScim(
   const scim = await channel.unary(ScimService.listScimTokens, {}, deadlineMs).catch(ignoreUnimplemented);
   if (scim === undefined || scim.tokens.length === 0) return external;
   return (await channel.unary(ScimService.getScimStatus, {}, deadlineMs)).unmatchedUsers;
+}
+
+async function fetchOpenIdAppsAfterMove(registry: Registry): Promise<readonly string[]> {
+  const hosts = (await fetchIssuerUsers(registry)).map(({ host }) => host);
+  if (hosts.length === 0) return [];
+  const { earlier, retired } = await registry.channel.unary(AdminService.getAddresses, {}, registry.deadlineMs);
+  return earlier.length + retired.length > 0 ? hosts : [];
 }
 
 /** A server below the support window, or one with an external CA, lacks some calls, and so has nothing to list. */
