@@ -1,6 +1,5 @@
 import { escapeUnprintable } from '@xylem/base';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { outdatedServerError } from '@xylem/client/cluster/status-error';
 import { addCommandGroup, append } from '@xylem/client/options/common';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
@@ -70,7 +69,10 @@ async function putClient(registry: Registry, self: Command, terminal: Terminal):
   const { client, secret } = await registry.channel.unary(AdminService.putOpenIdClient, request, registry.deadlineMs);
   if (client === undefined) throw new CommandError(STATUS.protocol, 'the registry did not describe the client');
   if (hasNoSecret && client.hasNoSecret !== true)
-    throw outdatedServerError('--no-secret was ignored, so the client needs a secret');
+    throw new CommandError(
+      STATUS.protocol,
+      `--no-secret was ignored, so the client needs a secret; upgrade the registries to 0.9 or later, and then run: xylem apps openid set ${request.host} --no-secret`,
+    );
   const { issuer, clientId } = client;
   const check = await checkIssuer(issuer).catch(() => undefined);
   const warnings = [...client.warnings, ...(check?.state === 'warn' ? [check.text] : [])];
