@@ -20,6 +20,12 @@ test('a program gets neither a page nor a 404 from the web UI at a name that may
   }
 });
 
+test('only a name that still serves the health check advises it', () => {
+  const request = { method: 'GET', path: '/apps', headers: {}, hasOperation: false };
+  assert.match(findStrayRefusal('unknown', request).message, /\/healthz/);
+  assert.doesNotMatch(findStrayRefusal('removed', request).message, /\/healthz/);
+});
+
 test('any host name may belong to an app, unless it is known to be the web UI', () => {
   for (const [version, page, host, expected] of [
     [undefined, '', 'dav.example', 'starting'],

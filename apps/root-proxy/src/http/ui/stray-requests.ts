@@ -23,5 +23,6 @@ export function findStrayRefusal(host: StrayHost, request: WebUiRequest): HttpSt
   // Monitors request the front page under any name of the web UI.
   const isOwnFile = (method === 'GET' || method === 'HEAD') && (path === '/' || path.startsWith('/assets/'));
   if (isNavigation(request) || (host === 'unknown' && isOwnFile)) return undefined;
-  return new HttpStatusError(421, 'There is no app with this host name.');
+  const advice = host === 'unknown' ? ' To monitor the server under this name, request /healthz.' : '';
+  return new HttpStatusError(421, `There is no app with this host name.${advice}`);
 }
