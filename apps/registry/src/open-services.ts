@@ -71,7 +71,7 @@ import { encodePublications } from './access/publications/wire.ts';
 import { AppService } from './access/apps/app-service.ts';
 import { buildAppClaims } from './access/grants/app-claims.ts';
 import type { ActivePolicy } from './access/policy/active-policy.ts';
-import { OpenIdClients } from './access/openid/clients.ts';
+import { OpenIdClients, recordMissingIssuers } from './access/openid/clients.ts';
 import { OpenIdEndpoints } from './access/openid/endpoints.ts';
 import { OpenIdSigningKeys } from './access/openid/signing-keys.ts';
 import { OpenIdTokens } from './access/openid/tokens.ts';
@@ -153,7 +153,8 @@ export async function openServices(
   closers.push(() => replica.stop(), startReattesting(attestor, replica, tls));
   await context.maintenance.checkOriginal(store, tls.current().ca);
   const listWithheld = (): readonly string[] => context.maintenance.withheldAddresses;
-  const addresses = new PublicAddresses(store, audit, { ...settings, listWithheld });
+  const beforeMove = (previous: string): Promise<void> => recordMissingIssuers({ store, audit }, previous);
+  const addresses = new PublicAddresses(store, audit, { ...settings, listWithheld, beforeMove });
   closers.push(() => addresses.close());
   closers.push(announceAddresses(attestor, replica, { addresses, mirror: store.mirror, signer, issuer }));
   await addresses.recordRoot();
@@ -167,10 +168,10 @@ export async function openServices(
   const areas = await openAreas(context, core);
   if (!hasExternalCa) closers.push(watchRootExpiry(settings, telemetry, keyring, areas.rotation));
   const supplied = new SuppliedCertificates(store, () => areas.roster.list({ sinceMs: Date.now() }));
-  const acme = startAcme(context, core, supplied);
+  const openId = openOpenIdProvider(areas, tls);
+  const acme = startAcme(context, core, supplied, openId.openIdClients);
   const resources = openResources(context, core);
   const accessReports = openAccessReports(context, store, hasExternalCa);
-  const openId = openOpenIdProvider(areas, tls);
   return {
     services: {
       ...areas,
@@ -399,6 +400,7 @@ function startAcme(
   { settings, telemetry: { log, metrics }, closers }: Context,
   { caService, replica, activePolicy }: CoreServices,
   supplied: SuppliedCertificates,
+  openIdClients: OpenIdClients,
 ): AcmeRenewer | undefined {
   const { acme } = settings;
   if (acme === undefined) return undefined;
@@ -406,6 +408,7 @@ function startAcme(
     ...acme,
     supplied,
     names: getWebUiHostNames(settings),
+    earlierNames: () => openIdClients.listIssuerHosts(),
     apps: () => listAppHosts(activePolicy),
     excludedNames: () => activePolicy.servedPublications.flatMap(({ at, passthrough }) => (passthrough ? at : [])),
     store: caService.store,

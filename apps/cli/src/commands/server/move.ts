@@ -142,7 +142,7 @@ function describeMove(previous: string, { registry: { root = '', oidc, acme } }:
     `existing workload rules keep the audience ${from}, and deployment.yaml may name the deployment after it`,
     acme === undefined
       ? `a certificate in web.cert must cover ${to}`
-      : `the ACME certificate will no longer cover ${from}`,
+      : `the ACME certificate keeps ${from} only while an app's OpenID issuer needs it`,
   ];
   return [
     `machines and logins switch from ${previous} to the new address automatically; to see which machines have not: xylem addresses ls`,

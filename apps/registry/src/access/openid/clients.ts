@@ -79,6 +79,13 @@ export class OpenIdClients {
       .catch(() => undefined);
   }
 
+  /** Returns the host names and IP addresses in the clients' issuers, without those that the server has retired. */
+  listIssuerHosts(): readonly string[] {
+    const { issuers } = this;
+    const used = new Set(this.#clients.mirrored.map((client) => issuers.ofClient(client)));
+    return issuers.announced.flatMap((each) => (used.has(each) ? new URL(each).hostname.replace(/^\[|]$/g, '') : []));
+  }
+
   async describeFailure(host: string): Promise<admin.OpenIdFailure | undefined> {
     const client = this.#clients.peek(host);
     return client && this.failures.describe(client);
@@ -167,6 +174,21 @@ export class OpenIdClients {
     const host = readAppHost(text);
     return (await removeOpenIdClients(this.#deps, (each) => each === host, actor)).length > 0;
   }
+}
+
+/** Gives the issuer at `root` to the clients that have none recorded. Release 0.8 had only that issuer, and stored none. */
+export async function recordMissingIssuers(
+  { store, audit }: Pick<OpenIdClientDeps, 'store' | 'audit'>,
+  root: string,
+): Promise<void> {
+  const clients = new Collection(store, OPENID_CLIENTS_PREFIX, decodeOpenIdClient);
+  const issuer = new Issuers(root).current;
+  for (const { host } of (await clients.list()).filter((each) => each.issuer === undefined))
+    await clients.update(
+      host,
+      (client) => ({ result: undefined, ...(client && { record: { ...client, issuer: client.issuer ?? issuer } }) }),
+      audit,
+    );
 }
 
 function explainEarlierIssuer(issuer: string, current: string): Explanation {

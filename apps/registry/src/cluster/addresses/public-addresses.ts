@@ -21,6 +21,8 @@ import type { AddressRecord } from '../../store/records/public-address-record.ts
 interface AddressSettings extends Pick<RegistrySettings, 'id' | 'root' | 'drill'> {
   /** Returns the addresses of the original, if this is a restored copy and the original is still running. */
   readonly listWithheld?: () => readonly string[];
+  /** Gets this registry's previous `root`, before the new one is recorded. If it rejects, both steps are repeated. */
+  readonly beforeMove?: (previous: string) => Promise<void>;
 }
 
 const RETRY_MS = 10_000;
@@ -68,9 +70,10 @@ export class PublicAddresses {
       details: { isEarlier: false },
     } as const;
     const describe = ({ roots }: AddressRecord): ChangeEntry | undefined => (id in roots ? entry : undefined);
-    await this.#update(describe, (record) => {
+    await this.#update(describe, async (record) => {
       const previous = record.roots[id];
       if (previous === root) return undefined;
+      if (previous !== undefined) await this.#settings.beforeMove?.(previous);
       const announced = record.announced.filter((each) => each !== root);
       const earlier = [previous ?? [], record.earlier].flat();
       return { ...record, roots: { ...record.roots, [id]: root }, announced, earlier };
@@ -120,12 +123,12 @@ export class PublicAddresses {
   /** Resolves with whether `change` returned a record. */
   #update(
     event: ChangeEntry | ((before: AddressRecord) => ChangeEntry | undefined),
-    change: (record: AddressRecord) => AddressRecord | undefined,
+    change: (record: AddressRecord) => AddressRecord | undefined | Promise<AddressRecord | undefined>,
   ): Promise<boolean> {
     return this.#records.update(
       ADDRESSES_ID,
-      (record = NO_ADDRESSES) => {
-        const changed = change(record);
+      async (record = NO_ADDRESSES) => {
+        const changed = await change(record);
         if (changed === undefined) return { result: false };
         // Base the revision on the clock, so that it keeps increasing after a restore.
         const revision = Math.max(record.revision + 1, Date.now());

@@ -46,6 +46,8 @@ export interface AcmeRenewerOptions {
   readonly supplied?: Pick<SuppliedCertificates, 'selectCovered'>;
   /** Host names of the web UI, starting with its main name. */
   readonly names: readonly string[];
+  /** Returns earlier hosts of the web UI that are still needed. Only those that ACME has been used for are ordered. */
+  readonly earlierNames?: () => readonly string[];
   /** Returns the host names of the policy's apps, followed by published host names, oldest first. */
   readonly apps: () => Iterable<string>;
   /** Reports whether a root proxy is connected to receive ACME challenges. */
@@ -221,11 +223,22 @@ export class AcmeRenewer {
   }
 
   wantedNames(): readonly string[] {
-    const { names, apps, profile = toIdentifier(names[0] ?? '').type === 'ip' ? 'shortlived' : '' } = this.#options;
+    const own = [...this.#options.names, ...this.#listKeptNames()];
+    const { apps, profile = own.some((name) => toIdentifier(name).type === 'ip') ? 'shortlived' : '' } = this.#options;
     const limit = ['shortlived', 'tlsserver'].includes(profile) ? MAX_PROFILE_NAMES : MAX_NAMES;
-    const all = [...new Set([...names, ...apps()])];
+    const all = [...new Set([...own, ...apps()])];
     const covered = new Set(this.#options.supplied?.selectCovered(all));
     return all.filter((name) => !covered.has(name)).slice(0, limit);
+  }
+
+  /** A name that has failed since it was last covered is kept too, so that it is retried and reported. */
+  #listKeptNames(): readonly string[] {
+    const { store, earlierNames } = this.#options;
+    return (earlierNames?.() ?? []).filter(
+      (name) =>
+        readAcmeCertificate(store.mirror)?.names.includes(name) === true ||
+        decodeAcmeFailures(store.mirror.get(ACME_KEYS.backoff) ?? '')?.some((each) => each.name === name) === true,
+    );
   }
 
   async #readState(wanted = this.wantedNames()): Promise<AcmeState> {
