@@ -85,6 +85,10 @@ test('a mistyped issuer is told the right one, and the remedies of failures work
   const { code } = await authorize({ redirect_uri }, '/other');
   assert.equal((await redeem(code, { redirect_uri, client_secret: 'wrong' })).error, 'invalid_client');
   assert.match(await readFailure(), /wrong client secret/);
+  const admin = await apps.open(`${apps.origin()}/apps`);
+  await signIn(admin, 'tester');
+  await admin.getByRole('button', { name: `OpenID is on: ${HOST}` }).click();
+  await admin.getByText(/^Latest failure, .*wrong client secret/).waitFor();
   [, client.clientSecret] = /client secret: +(\S+)/.exec(await follow(await readFailure()));
   assert.equal((await redeem(code, { redirect_uri })).token_type, 'Bearer');
 

@@ -12,6 +12,7 @@ import { ManagedNotice, fetchOwners } from '../ui/managed.tsx';
 import { Explanation, Problem } from '../ui/problem.tsx';
 import { ONCE, QueryResult, useQuery } from '../ui/query.tsx';
 import { State } from '../ui/state.tsx';
+import { formatRelativeTime } from '../ui/time.ts';
 import { splitAddresses } from './edits.ts';
 
 interface OpenIdProps {
@@ -158,6 +159,14 @@ function ClientSettings({ client, secret }: { readonly client: admin.OpenIdClien
           </State>
         </p>
       ))}
+      {client.latestFailure && (
+        <p>
+          <State mood="partly">
+            Latest failure, {formatRelativeTime(Date.parse(client.latestFailure.failedAt))}:{' '}
+            {client.latestFailure.detail}
+          </State>
+        </p>
+      )}
     </>
   );
 }
