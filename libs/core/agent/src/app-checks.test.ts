@@ -72,6 +72,8 @@ test("an app on the agent's machine is checked without a connection", LINUX, asy
     [{ host: '127.0.0.2' }, '127.0.0.1', 'refused'],
     [{ host: '0.0.0.0' }, '127.0.0.2'],
     [{}, '127.0.0.1'],
+    [{ host: '::', ipv6Only: true }, '127.0.0.1', 'refused'],
+    [{ host: '::', ipv6Only: true }, '[::1]'],
     [{ path }],
   ]) {
     const server = createServer((socket) => socket.end(`${(server.accepted += 1)}`));
@@ -80,7 +82,7 @@ test("an app on the agent's machine is checked without a connection", LINUX, asy
     const { port } = server.address();
     const address = listen.path === undefined ? `${host as string}:${port}` : `unix:${path}`;
     const found = await checkOne(t, address);
-    const own = connect(listen.path ?? { port, host: listen.host === '127.0.0.2' ? listen.host : '127.0.0.1' });
+    const own = connect(listen.path ?? { port, host: listen.host ?? '127.0.0.1' });
     const [number] = await once(own, 'data');
     await once(server.close(), 'close');
     assert.deepEqual([found, String(number), await checkOne(t, address)], [outcome, '1', 'refused'], address);
