@@ -13,6 +13,8 @@ import {
 
 /** IFA_F_TEMPORARY and IFA_F_DEPRECATED of rtnetlink(7). */
 const TEMPORARY_OR_DEPRECATED = 0x01 | 0x20;
+/** The bridges that Docker, Podman, Kubernetes, libvirt and LXC create. Other machines cannot reach their addresses. */
+const GUEST_BRIDGE = /^(?:(?:docker|podman|cni|cni-podman|virbr|lx[cd]br|incusbr)\d+|docker_gwbridge|br-[0-9a-f]{12})$/;
 const NAT64_PREFIX = ipToBytes('64:ff9b::').subarray(0, 12);
 
 /** Converts an IPv4-mapped address such as `::ffff:10.0.0.1` to IPv4, and spells IPv6 canonically. */
@@ -39,7 +41,7 @@ export function addressLimitKey(address: string): string {
  */
 export function reachableHost(listen: string, preferred?: string): string {
   const host = parseHostPort(listen)?.host ?? '0.0.0.0';
-  return isWildcardHost(host) ? ownAddress(preferred) : host;
+  return isWildcardHost(host) ? selectOwnAddress(listInterfaceAddresses(), preferred) : host;
 }
 
 /**
@@ -55,17 +57,19 @@ export function findDefaultInterface(readRoutes = () => readFileSync('/proc/net/
   }
 }
 
-/** Returns a local address, preferring IPv4 and falling back to loopback. */
-function ownAddress(preferred: string | undefined): string {
+/** Returns a local address. It prefers IPv4, and falls back to a bridge for containers, and then to loopback. */
+export function selectOwnAddress(addresses: ReturnType<typeof listInterfaceAddresses>, preferred?: string): string {
   // Skip `xylem0`, the interface of `xylem names`, which accepts no traffic from other machines.
-  const all = (listInterfaceAddresses() ?? []).filter(({ name }) => name !== 'xylem0');
+  const all = (addresses ?? []).filter(({ name }) => name !== 'xylem0');
   all.sort((a, b) => Number(b.name === preferred) - Number(a.name === preferred));
-  const outside = all.filter(({ internal, address }) => !internal && !address.startsWith('fe80:'));
+  const usable = all.filter(({ internal, address }) => !internal && !address.startsWith('fe80:'));
+  const outside = usable.filter(({ name }) => name === preferred || !GUEST_BRIDGE.test(name));
   const transient = transientIpv6Addresses();
   const found =
     outside.find(({ family }) => family === 'IPv4') ??
     outside.find(({ address }) => !transient.has(address)) ??
-    outside[0];
+    outside[0] ??
+    usable[0];
   return found?.address ?? '127.0.0.1';
 }
 
