@@ -18,6 +18,8 @@ interface Answer {
   readonly app: string;
   /** Set if a page of this app must post the fields in the fragment of `location`. */
   readonly postingHost?: string | undefined;
+  /** Set if any program on this device may be the one that asks. */
+  readonly needsConsent?: boolean | undefined;
 }
 
 /** The sessionStorage key of the request for which a sign-in was asked. Single sign-on leaves the page in between. */
@@ -30,29 +32,40 @@ export function OpenIdScreen() {
 function AuthorizationScreen() {
   const isSignedIn = Boolean(session.value);
   const answer = useQuery([isSignedIn], () => authorize(isSignedIn).catch(refuse), ONCE).value;
-  const { outcome, location = '', detail, postingHost } = answer.value ?? {};
-  const goBack = (event: Event): void => {
+  const { outcome, location = '', detail, postingHost, needsConsent = false } = answer.value ?? {};
+  const follow = (event: Event): void => {
     if (postingHost === undefined) return;
     event.preventDefault();
     submit(postingHost, { isGuest: 'true', callback: location });
   };
   if (outcome === 'needs-login') return <SignInScreen reauthenticate={demandsAuthentication()} />;
-  const name = appName.value || 'the app';
+  const [name, isRefused] = [appName.value || 'the app', outcome === 'refused'];
   return (
     <main class="sign-in">
       <section>
         <Logo />
-        <h1>{outcome === 'refused' ? `You cannot sign in to ${name}` : `Signing in to ${name}…`}</h1>
+        <h1>
+          {isRefused
+            ? `You cannot sign in to ${name}`
+            : needsConsent
+              ? `Sign in to ${name}?`
+              : `Signing in to ${name}…`}
+        </h1>
+        {needsConsent && !isRefused && (
+          <p>A program on this device asks to sign in as you. Continue only if you have just started this in {name}.</p>
+        )}
         <Problem of={detail} isInForm />
-        {(outcome === 'refused' || (outcome !== undefined && postingHost === undefined)) && (
+        {outcome !== undefined && (isRefused || needsConsent || postingHost === undefined) && (
           <div class="ways">
+            {isRefused && (
+              <a class="button" href="/apps">
+                Your apps
+              </a>
+            )}
             {/* A phone may open another app only after a tap. */}
-            <a class="button" href={outcome === 'refused' ? '/apps' : location}>
-              {outcome === 'refused' ? 'Your apps' : 'Continue'}
-            </a>
-            {outcome === 'refused' && location !== '' && (
-              <a class="button" href={location} onClick={goBack}>
-                Back to {name}
+            {location !== '' && (
+              <a class="button" href={location} onClick={follow}>
+                {isRefused ? `Back to ${name}` : 'Continue'}
               </a>
             )}
           </div>
@@ -79,6 +92,7 @@ async function authorize(isSignedIn: boolean): Promise<Answer> {
   appName.value = answer.app;
   if (answer.outcome === 'redirect') {
     sessionStorage.removeItem(ASKED);
+    if (answer.needsConsent) return answer;
     if (answer.postingHost === undefined) location.replace(answer.location);
     else await postResponse(answer.postingHost, answer.location);
   }

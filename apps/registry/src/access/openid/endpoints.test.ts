@@ -7,7 +7,13 @@ import { OpenIdEndpoints } from './endpoints.ts';
 import { Issuers } from './issuers.ts';
 
 const key = generateKeyPairSync('rsa', { modulusLength: 2_048 }).privateKey.export({ format: 'jwk' });
-const redirectUris = ['http://127.0.0.1/cb', 'http://[::1]', 'http://localhost:8/fixed'];
+const redirectUris = [
+  'app.example:/cb',
+  'https://spa.example/cb',
+  'http://127.0.0.1/cb',
+  'http://[::1]',
+  'http://localhost:8/fixed',
+];
 const CLIENTS = [
   { host: 'desktop', secretHash: NO_SECRET, redirectUris },
   { host: 'wiki', secretHash: hashSecret('right'), redirectUris },
@@ -59,5 +65,19 @@ test('a loopback address without a port stands for any port, for a client withou
     const query = new URLSearchParams({ client_id, redirect_uri, response_type: 'code', scope: 'openid', ...pkce });
     const { outcome, location } = await endpoints.authorize({ query: query.toString(), accessToken: '' });
     assert.deepEqual([outcome, location.split('?')[0]], [expected ? 'needs-login' : 'refused', expected], redirect_uri);
+  }
+});
+
+test('the user must consent only if neither a secret nor HTTPS identifies the program', async () => {
+  const pkce = { code_challenge: 'x'.repeat(43), code_challenge_method: 'S256' };
+  for (const [client_id, redirect_uri, expected] of [
+    ['desktop', 'http://127.0.0.1:50123/cb', true],
+    ['desktop', 'app.example:/cb', true],
+    ['desktop', 'https://spa.example/cb', undefined],
+    ['wiki', 'app.example:/cb', undefined],
+  ]) {
+    const query = new URLSearchParams({ client_id, redirect_uri, response_type: 'code', scope: 'openid', ...pkce });
+    const { outcome, needsConsent } = await endpoints.authorize({ query: query.toString(), accessToken: '' });
+    assert.deepEqual([outcome, needsConsent], ['needs-login', expected], redirect_uri);
   }
 });

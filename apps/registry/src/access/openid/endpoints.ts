@@ -3,6 +3,7 @@ import { explain, formatExplanation, RateQuota, suggest } from '@xylem/base';
 import type { RateLimits } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import type { registry as wire } from '@xylem/wire/registry';
+import { needsNoSecret } from '../../store/records/openid-records.ts';
 import type { OpenIdClientRecord } from '../../store/records/openid-records.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import {
@@ -121,8 +122,12 @@ export class OpenIdEndpoints {
     const { client, redirect } = exchange;
     if (failure !== undefined)
       await clients.failures.note(client ?? (await this.#guessClient(params.get('client_id') ?? '', params)), failure);
-    const answer = { outcome, detail, location: '', app: this.#nameApp(client) };
-    if (location === '' || client === undefined || redirect === undefined) return answer;
+    const app = this.#nameApp(client);
+    if (location === '' || client === undefined || redirect === undefined)
+      return { outcome, detail, location: '', app };
+    // Nothing proves which program receives such a code (RFC 8252, 8.6).
+    const needsConsent = needsNoSecret(client) && !redirect.target.startsWith('https://');
+    const answer = { outcome, detail, app, ...(needsConsent && { needsConsent }) };
     if (!isFormPost) return { ...answer, location: redirectTo(redirect.target, location) };
     const target = chooseFormTarget(redirect.target, client.host, clients.issuers);
     return { ...answer, location: redirectTo(target, location), postingHost: client.host };

@@ -941,7 +941,11 @@ export interface AuthorizeOpenIdResponse {
   /** The app's title or host name, if the request names a client. */
   app: string;
   /** For `response_mode=form_post`: the app's host name. A page there must post the fields in the fragment of `location`. */
-  postingHost?: string | undefined;
+  postingHost?:
+    | string
+    | undefined;
+  /** For `redirect`: the browser must wait for the user's consent, because any program on the device may own the address. */
+  needsConsent?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -8902,7 +8906,15 @@ export const AuthorizeOpenIdRequest: MessageFns<AuthorizeOpenIdRequest> = {
 };
 
 function createBaseAuthorizeOpenIdResponse(): AuthorizeOpenIdResponse {
-  return { outcome: "", location: "", detail: "", app: "", postingHost: undefined, _unknownFields: {} };
+  return {
+    outcome: "",
+    location: "",
+    detail: "",
+    app: "",
+    postingHost: undefined,
+    needsConsent: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const AuthorizeOpenIdResponse: MessageFns<AuthorizeOpenIdResponse> = {
@@ -8921,6 +8933,9 @@ export const AuthorizeOpenIdResponse: MessageFns<AuthorizeOpenIdResponse> = {
     }
     if (message.postingHost !== undefined) {
       writer.uint32(42).string(message.postingHost);
+    }
+    if (message.needsConsent !== undefined) {
+      writer.uint32(48).bool(message.needsConsent);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8986,6 +9001,14 @@ export const AuthorizeOpenIdResponse: MessageFns<AuthorizeOpenIdResponse> = {
             message.postingHost = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.needsConsent = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9016,6 +9039,7 @@ export const AuthorizeOpenIdResponse: MessageFns<AuthorizeOpenIdResponse> = {
     message.detail = object.detail ?? "";
     message.app = object.app ?? "";
     message.postingHost = object.postingHost ?? undefined;
+    message.needsConsent = object.needsConsent ?? undefined;
     return message;
   },
 };
