@@ -140,3 +140,21 @@ test('a single-page app signs in without a secret, and signs the user out after 
   assert.equal((await arrive('/')).state, 's');
   assert.equal((await call(metadata.userinfo_endpoint, { headers })).error, 'invalid_token');
 });
+
+test('a desktop program without a secret gets its code only after the user has confirmed', async (t) => {
+  const received = [];
+  const program = createServer((request, response) => response.end(`${received.push(request.url)}`));
+  await once(program.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => program.close().closeAllConnections());
+  await apps.site.xylem(`apps openid set ${HOST} --no-secret --redirect http://127.0.0.1/callback`);
+  const redirect_uri = `http://127.0.0.1:${program.address().port}/callback`;
+  const request = parameters({ redirect_uri, code_challenge: 'x'.repeat(43), code_challenge_method: 'S256' });
+  const desktop = await apps.open(formatUrl('authorize', request));
+  await signIn(desktop, 'ada');
+  await desktop.getByText('A program on this device asks to sign in as you').waitFor();
+  await assertAccessible(desktop, 'the question about a program');
+  assert.deepEqual(received, []);
+  await desktop.getByRole('link', { name: 'Continue' }).click();
+  await desktop.waitForURL(`${redirect_uri}?*`);
+  assert.match(received[0], /^\/callback\?code=/);
+});
