@@ -164,6 +164,19 @@ describe('an app', () => {
     assert.deepEqual([received['authorization'], received['proxy-authorization']], ['app credentials', undefined]);
   });
 
+  test("the web UI sends no 404 at an unknown name, which may have been an app's", async () => {
+    for (const [path, expected] of [
+      ['/v1/secret/data', [421, 404]],
+      ['/assets/app.js', [421, 404]],
+      ['/xylem/notes.txt', [421, 404]],
+      ['/v1/status', [401, 401]],
+    ] as const) {
+      const answers = await Promise.all(['gone.apps.example', 'page'].map((host) => send(path, {}, { host })));
+      const statuses = answers.map((answer) => answer.resume().statusCode);
+      assert.deepEqual(statuses, expected, path);
+    }
+  });
+
   test('accepts a token in Xylem-Authorization, and never receives it', async () => {
     const token = world.token('alice');
     const headers = { 'xylem-authorization': `Bearer ${token}`, 'proxy-authorization': 'Negotiate abc' };

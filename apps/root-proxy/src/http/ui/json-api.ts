@@ -18,6 +18,11 @@ export class RootProxyJsonApi {
     this.#gateway = new JsonGateway({ routes, onError, notFound: ELSEWHERE });
   }
 
+  /** Whether the API has this path. */
+  serves(path: string): boolean {
+    return this.#gateway.serves(path);
+  }
+
   /** @param enter Authenticates the user. Rejects with an HttpStatusError. */
   async serve(request: IncomingMessage, response: ServerResponse, enter: () => Promise<UserPrincipal>): Promise<void> {
     const read = (): Promise<Buffer> => readRequestBody(request).catch(rethrowAsJsonError);

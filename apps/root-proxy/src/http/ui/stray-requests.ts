@@ -19,10 +19,14 @@ interface WebUiRequest {
 export function findStrayRefusal(host: StrayHost, request: WebUiRequest): HttpStatusError | undefined {
   const { method, path, hasOperation } = request;
   if (host !== 'removed' && hasOperation) return undefined;
-  if (host === 'starting') return new HttpStatusError(503, 'The server is starting. Try again soon.');
+  if (host === 'starting') return refuseStrayHost(host);
   // Monitors request the front page under any name of the web UI.
   const isOwnFile = (method === 'GET' || method === 'HEAD') && (path === '/' || path.startsWith('/assets/'));
-  if (isNavigation(request) || (host === 'unknown' && isOwnFile)) return undefined;
+  return isNavigation(request) || (host === 'unknown' && isOwnFile) ? undefined : refuseStrayHost(host);
+}
+
+export function refuseStrayHost(host: StrayHost): HttpStatusError {
+  if (host === 'starting') return new HttpStatusError(503, 'The server is starting. Try again soon.');
   const advice = host === 'unknown' ? ' To monitor the server under this name, request /healthz.' : '';
   return new HttpStatusError(421, `There is no app with this host name.${advice}`);
 }

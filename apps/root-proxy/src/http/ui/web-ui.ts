@@ -13,7 +13,7 @@ import { isSameOriginRequest, formatExpiredCookie } from '../../auth/cookies.ts'
 import type { UserPrincipal } from '@xylem/proxy/auth/principal';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import { describeEndedSession } from './ended-session.ts';
-import { findStrayRefusal } from './stray-requests.ts';
+import { findStrayRefusal, refuseStrayHost } from './stray-requests.ts';
 import type { WebAppProxy } from '../apps/apps.ts';
 import { RootProxyJsonApi } from './json-api.ts';
 import { listJsonRoutes } from '@xylem/proxy/operations/operation';
@@ -33,6 +33,8 @@ export interface WebUiServerDeps {
 const FORWARD_PATH = /^\/at\/([a-z0-9-]{1,63})(\/.*)$/;
 /** Matches paths that would be forwarded three or more times, which is never necessary. */
 const TOO_MANY_HOPS = /^(?:\/at\/[^/]+){3}/;
+/** Where the web UI serves its own files, and the executables. */
+const FILE_PATH = /^\/(?:assets|xylem)\//;
 /** Maximum size of a WebSocket message, which holds keystrokes or a chunk of pasted text. */
 const MAX_MESSAGE_BYTES = 65_536;
 /** Rate limit per client network, sized for an office behind one address. */
@@ -76,7 +78,8 @@ export class WebUiServer<Services extends WebUiServerDeps = WebUiServerDeps> {
       else if (request.url?.startsWith('/v1/'))
         await this.#jsonApi.serve(request, response, () => this.#enterByToken(request, source));
       else await this.#dispatch(path, request, response, source);
-    } catch (error) {
+    } catch (thrown) {
+      const error = this.#refuseMissingFile(request, path, thrown) ?? thrown;
       if (response.headersSent || response.destroyed) response.destroy();
       else if (!sendErrorResponse(response, error)) this.#deps.onFault(path, error);
     }
@@ -130,8 +133,15 @@ export class WebUiServer<Services extends WebUiServerDeps = WebUiServerDeps> {
     if (host === undefined) return undefined;
     const { path, elsewhere } = this.#aimOf(request);
     const isRouted = findRoute(operations, method, path)?.operation.route.endsWith(' /*') === false;
-    const hasOperation = isRouted || elsewhere !== undefined || path.startsWith('/v1/');
+    const hasOperation = isRouted || elsewhere !== undefined || this.#jsonApi.serves(path);
     return findStrayRefusal(host, { method, path, headers, hasOperation });
+  }
+
+  /** Replaces the 404 for a file that the web UI lacks, because an app may have a file at that path. */
+  #refuseMissingFile({ headers }: IncomingMessage, path: string, error: unknown): HttpStatusError | undefined {
+    if (!(error instanceof HttpStatusError && error.status === 404 && FILE_PATH.test(path))) return undefined;
+    const host = this.#deps.apps.classifyStrayHost(headers.host);
+    return host === undefined ? undefined : refuseStrayHost(host);
   }
 
   async #dispatch(path: string, request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
