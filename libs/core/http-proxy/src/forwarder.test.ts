@@ -66,6 +66,23 @@ test('a route may repeat a request once, unless the request has a body', async (
   assert.equal(await send({ ...move, headers: {} }, 'body'), '418 first');
 });
 
+for (const [probed, expected] of [
+  [207, 'second'],
+  [405, 'second'],
+  [501, 'second'],
+  [404, 'first'],
+  [502, 'first'],
+  [0, 'first'],
+] as const)
+  test(`a refused move gets its ${expected} response if the look at its source gets ${probed}`, async (t) => {
+    const proxy = await startProxy(t, ({ method, headers, socket }, response) => {
+      if (method === 'MOVE') response.writeHead(418).end(headers.attempt ?? 'first');
+      else if (probed === 0 || headers.depth !== '0') socket.destroy();
+      else response.writeHead(probed).end();
+    });
+    assert.equal(await send({ ...proxy, method: 'MOVE', headers: { 'content-length': 0 } }), `418 ${expected}`);
+  });
+
 test('a server that never responds gets a 504', async (t) => {
   assert.equal(await send(await startProxy(t, () => undefined, 50)), '504 response-timeout');
 });

@@ -7,6 +7,7 @@ import {
   headerTokens,
   headerValues,
   isEventStream,
+  withHeader,
   withoutHeaders,
 } from './headers.ts';
 import type { HeaderList } from './headers.ts';
@@ -100,7 +101,7 @@ export class HttpForwarder {
     try {
       const response = await client.send(route, request);
       const headers = request.body === undefined ? route.editRetry?.(request.headers, response.status) : undefined;
-      if (headers === undefined) return response;
+      if (headers === undefined || (await mayHaveMoved((probe) => client.send(route, probe), request))) return response;
       await response.release();
       return await client.send(route, { ...request, headers });
     } catch (error) {
@@ -117,6 +118,23 @@ export class HttpForwarder {
       this.#exclusive.set(connection, ` ${randomUUID()}`);
     return this.#exclusive.get(connection) ?? '';
   }
+}
+
+/**
+ * Whether a refused MOVE may have been made. A gateway can fail after its server has moved the file, and some servers
+ * delete the destination of a MOVE before they notice that the source is gone.
+ */
+async function mayHaveMoved(
+  send: (probe: UpstreamRequest) => Promise<UpstreamResponse>,
+  request: UpstreamRequest,
+): Promise<boolean> {
+  if (request.method !== 'MOVE') return false;
+  const headers = withHeader(withoutHeaders(request.headers, 'destination', 'overwrite', 'if'), 'Depth', '0');
+  const source = await send({ ...request, method: 'PROPFIND', headers }).catch(() => undefined);
+  await source?.release();
+  // Without PROPFIND, as in nginx, the status is 405 or 501.
+  const status = source?.status ?? 502;
+  return status === 404 || status === 410 || (status >= 500 && status !== 501);
 }
 
 /** Rejects requests that Node's parsers accept but that the server could read differently (RFC 9112, 3.2 and 6.1). */

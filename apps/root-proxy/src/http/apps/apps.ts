@@ -42,9 +42,9 @@ import {
   buildClientResponseHeaders,
   removeForeignCookies,
   removeProxyFields,
+  respellDestination,
 } from './headers.ts';
 import type { ForwardedIdentity } from './headers.ts';
-import { MoveRetries } from './move-retries.ts';
 import { PoolGrants } from './pool-grants.ts';
 import type { PoolGrant } from './pool-grants.ts';
 import {
@@ -127,7 +127,6 @@ export class WebAppProxy {
   readonly #digests = new WeakMap<WebApp, string>();
   readonly #grants: PoolGrants;
   readonly #keys: KeyAuthenticator;
-  readonly #moves = new MoveRetries();
   /** The hosts whose apps have asked for a login that is bound to a connection, such as NTLM. */
   readonly #connectionBound = new BoundedMap<string, true>(MAX_BOUND_HOSTS);
 
@@ -434,7 +433,7 @@ export class WebAppProxy {
         if (section !== 'headers') return removeProxyFields(fields, request);
         return buildAppRequestHeaders(owners ? removeForeignCookies(fields, owners) : fields, request, client);
       },
-      editRetry: (sent, status) => this.#moves.editRetry(sent, status, request),
+      editRetry: (sent, status) => respellDestination(sent, status, request),
       editResponse: (fields, section, status) => {
         if (section !== 'headers') return buildClientResponseFields(fields, request);
         if (asksForConnectionLogin(status, fields)) this.#connectionBound.set(host, true);
