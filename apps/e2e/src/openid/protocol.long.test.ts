@@ -4,6 +4,7 @@ import { generateKeyPairSync, sign } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync } from 'node:zlib';
 import { DOMAIN } from '@xylem/harness';
@@ -341,8 +342,11 @@ test('a client without a secret needs PKCE, may call from a page, and loses its 
   const code = await obtainCode(ada, { client_id, code_challenge, code_challenge_method: 'S256' });
   assert.equal((await redeem(code, own)).summary, '400 invalid_grant');
   const tokens = await redeem(code, { ...own, code_verifier });
-  const renewed = await renew(await renew(tokens));
-  assert.deepEqual([renewed.summary, await userinfo(renewed)], ['200 ok', 200]);
+  const tabs = await Promise.all([renew(tokens), renew(tokens)]);
+  const [renewed, other] = await Promise.all(tabs.map(renew));
+  assert.deepEqual([renewed.summary, other.summary, await userinfo(renewed)], ['200 ok', '200 ok', 200]);
+  // The grace period of the replaced token passes.
+  await delay(10_000);
   assert.deepEqual(
     [(await renew(tokens)).summary, (await renew(renewed)).summary, await userinfo(renewed)],
     ['400 invalid_grant', '400 invalid_grant', 401],

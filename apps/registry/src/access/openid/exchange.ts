@@ -104,11 +104,11 @@ export class OpenIdExchange {
     await this.#deps.tokens.add(kind, token, { signIn, payload }, ttlMs);
   }
 
-  /** Resolves with whether this request is the first to use the presented token. A second use ends the sign-in. */
+  /** Resolves with whether this request may use the presented token. If another has used the code, the sign-in ends. */
   async redeem(kind: string): Promise<boolean> {
     // The limit comes first, so that a refused app keeps its token.
     if (kind === 'refresh' && this.signIn) this.#deps.limitTokens(kind, this.signIn.login.user, this.signIn.host);
-    if (this.#presented !== undefined && (await this.#deps.tokens.redeem(this.#presented))) return true;
+    if (this.#presented !== undefined && (await this.#deps.tokens.redeem(kind, this.#presented))) return true;
     await this.revoke();
     return false;
   }

@@ -14,6 +14,7 @@ import type { Adapter, AdapterPayload, Configuration, KoaContextWithOIDC } from 
 import { needsNoSecret } from '../../store/records/openid-records.ts';
 import { CLAIM_NAMES } from './claims.ts';
 import type { OpenIdExchange } from './exchange.ts';
+import { isSpent } from './tokens.ts';
 
 const SCOPES = ['openid', 'profile', 'email', 'groups', 'offline_access'];
 const CODE_LIFETIME_S = 60;
@@ -73,7 +74,7 @@ function createTokenAdapter(kind: string): Adapter {
     },
     async find(token) {
       const record = await current().findToken(kind, token);
-      return record && { ...record.payload, jti: token, consumed: record.redemption !== undefined };
+      return record && { ...record.payload, jti: token, consumed: isSpent(record) };
     },
     async consume() {
       // The library lets a request with PKCE omit the address, which RFC 6749, 4.1.3 does not.

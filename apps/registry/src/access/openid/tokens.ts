@@ -27,12 +27,21 @@ const tokenRecord = z.object({
   payload: z.record(z.string(), z.unknown()),
   /** Set once a code or a rotating refresh token is used. It is random, so that a write with an unknown outcome can recognize itself. */
   redemption: z.string().optional(),
+  /** Until when a used refresh token still works. */
+  repeatableUntilMs: z.int().optional(),
 });
 
 export type SignIn = z.output<typeof signInSchema>;
 export type TokenRecord = z.output<typeof tokenRecord>;
 
 const decodeToken = jsonDecoder(tokenRecord);
+/** Two tabs may refresh at once, and a root proxy repeats a request whose response was lost. */
+const REFRESH_GRACE_MS = 10_000;
+
+/** Whether another use of a code or token shows that it was copied. */
+export function isSpent({ redemption, repeatableUntilMs = 0 }: TokenRecord): boolean {
+  return redemption !== undefined && Date.now() >= repeatableUntilMs;
+}
 
 /** Returns when a stored token, a failure or the mark of a revoked sign-in ends. The marks of release 0.8 do not say. */
 export function findTokenEndMs(text: string): number | undefined {
@@ -61,9 +70,14 @@ export class OpenIdTokens {
     return read && (await this.#revoked.find(read.record.signIn.id)) === undefined ? read : undefined;
   }
 
-  /** Marks a code or a refresh token as used. Of several registries that have read the same one, only one gets true. */
-  redeem(read: StoredRecord<TokenRecord>): Promise<boolean> {
-    return this.#tokens.replace(read, { ...read.record, redemption: randomUUID() });
+  /** Marks a code or a refresh token as used. Of several registries that have read the same code, only one gets true. */
+  async redeem(kind: string, read: StoredRecord<TokenRecord>): Promise<boolean> {
+    const used = { ...read.record, redemption: randomUUID() };
+    if (kind !== 'refresh') return this.#tokens.replace(read, used);
+    // If the write loses a race, the other request has begun the grace period.
+    if (read.record.redemption === undefined)
+      await this.#tokens.replace(read, { ...used, repeatableUntilMs: Date.now() + REFRESH_GRACE_MS });
+    return true;
   }
 
   /** Ends all tokens of a sign-in, including those that are being issued right now. */
