@@ -149,7 +149,10 @@ test('with two registries, a name is ordered only while some root proxy does not
   install({ cert: readFileSync(web.cert), key: readFileSync(web.key) });
   await awaitNames(pebble, second, 'wiki.apps.example', WILDCARD);
   for (const each of [address, second]) await awaitNames(pebble, each, 'root.localhost', OTHERS);
-  assert.equal(deployment.recorder.events(EVENT.pageCertificateRenewed).length, 3);
+  // The registry logs a renewal after it has stored the certificate.
+  const countRenewals = (): number => deployment.recorder.events(EVENT.pageCertificateRenewed).length;
+  await eventually(() => countRenewals() >= 3);
+  assert.equal(countRenewals(), 3);
 });
 
 test('without web.onlyCoveredNames, apps show judges web.cert, and not the unused ACME certificate', async (t) => {
