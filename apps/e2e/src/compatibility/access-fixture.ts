@@ -101,7 +101,8 @@ export class AccessFixture {
         decisions[`dial ${user} ${name}`] = await dial(root, `${name}.berlin:${port}`, token);
       for (const host of APPS) decisions[`open ${user} ${host}`] = await this.openApp(user, host, root);
     }
-    for (const host of ['wiki.apps.test', 'hooks1.apps.test', 'hooks2.apps.test'])
+    const published = [1, 2].filter((round) => this.#keys.has(`ci${round}`));
+    for (const host of ['wiki.apps.test', ...published.map((round) => `hooks${round}.apps.test`)])
       for (const [name, key] of this.#keys)
         for (const path of ['/public', '/private']) {
           const { status } = await request(root, host, path, key ? { 'xylem-key': key } : {});
