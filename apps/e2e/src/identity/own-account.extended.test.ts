@@ -173,7 +173,7 @@ describe('the own account', () => {
     }
   });
 
-  test('a disabled user is told so, and a stranger is not', async () => {
+  test('an open session learns that its account is disabled, but a wrong password does not reveal that', async () => {
     await deployment.administer('users', 'disable', 'carol');
     await page.getByText('Your account is disabled or was removed').waitFor();
     await typeCredentials('a guess');

@@ -37,7 +37,7 @@ const share = async (flags) =>
 const click = (page, name) => page.getByRole('button', { name, exact: true }).click();
 const confirm = (page, name) => page.locator('.confirmation').getByRole('button', { name, disabled: false }).click();
 const review = (page, name) => click(page, 'Review').then(() => confirm(page, name));
-/** Refreshes the page's queries as a return to the tab does, without waiting for their timers. */
+/** Simulates switching back to the browser tab, which refreshes all queries before their timers fire. */
 const refresh = (page) => page.evaluate("document.dispatchEvent(new Event('visibilitychange'))");
 
 /** Holds back the answer to the next matching call. Resolves `held` with a function that delivers it. */

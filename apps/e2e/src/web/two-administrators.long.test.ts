@@ -341,7 +341,7 @@ describe('two administrators', () => {
     await bea.getByLabel('Password').waitFor();
     await late.release();
     assert.equal(await bea.getByRole('dialog').count(), 0);
-    // The page repeats a sign-in that a busy registry has refused.
+    // The web UI retries a sign-in if the registry is busy, but the browser still logs the 503.
     assert.deepEqual(
       problems.filter((problem) => !/status of 4\d\d|status of 503 .*\/api\/sign-in$/.test(problem)),
       [],

@@ -127,8 +127,8 @@ export async function serveLeave(request: AppRequest, deps: AppSignInDeps): Prom
 }
 
 /**
- * Returns the page that follows an entry. An HTTP redirect would not do: the CSP of the web UI's form would apply to the
- * whole redirect chain, and the app may redirect anywhere.
+ * Returns the response to the sign-in form. It is a page, not an HTTP redirect, because the web UI's `form-action` CSP would
+ * apply to the whole redirect chain, and the app may redirect anywhere.
  */
 function chooseNextPage(request: AppRequest, { browsers }: AppSignInDeps, form: URLSearchParams): Page {
   const { scheme, host, authority } = request;
