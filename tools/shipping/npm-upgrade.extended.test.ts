@@ -1,4 +1,4 @@
-/** Upgrades an agent with npm, on the Node.js of the latest release. */
+/** Installs from a git URL, and upgrades an agent with npm on the Node.js of the latest release. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -9,7 +9,11 @@ import { VERSION } from '@xylem/service/version';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { findRelease, releaseCommand } from '@xylem/testkit/releases';
 
+import { assertInstalls } from '../testing/npm-session.ts';
 import { openShell, SOURCES } from '../testing/npm-shell.ts';
+
+test('npm 12 installs a git URL, which runs a server, an agent and a connection on this Node.js', () =>
+  assertInstalls(12, 'a git URL'));
 
 test('an installation on too old a Node.js leaves the machine of an agent reachable', async (t) => {
   const [node, entry] = await releaseCommand(findRelease('0.8'));
