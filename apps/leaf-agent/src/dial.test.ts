@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
 import type { Lane } from '@xylem/connection';
+import { eventually } from '@xylem/testkit/eventually';
 import { carry } from '@xylem/wire';
 import { text } from 'node:stream/consumers';
 import { startTestAgent, startTestNode } from './testing/agent.ts';
@@ -116,6 +117,25 @@ describe('serving dials', () => {
   test('times out within the requested timeout', async () => {
     const { code } = await failure({ node: 'slow', port: 80 }, { timeoutMs: 100 });
     assert.equal(code, OutcomeCode.OUTCOME_CODE_TIMED_OUT);
+  });
+
+  test('ends a dial in progress as soon as its node leaves or moves, but not when another node does', async () => {
+    const { nodes } = agent.config;
+    const moved = { name: 'slow', ports: [{ port: 80, address: node.address }] };
+    for (const [next, expected] of [
+      [nodes.filter(({ name }) => name !== 'slow'), OutcomeCode.OUTCOME_CODE_NO_SUCH_NODE],
+      [nodes.map((each) => (each.name === 'slow' ? moved : each)), OutcomeCode.OUTCOME_CODE_NO_SUCH_NODE],
+      [nodes.filter(({ name }) => name !== 'echo'), OutcomeCode.OUTCOME_CODE_TIMED_OUT],
+    ] as const) {
+      agent.agent.reconfigure({ kind: 'loaded', exitOnStdinEnd: false, config: agent.config });
+      lookups = [];
+      const timeoutMs = expected === OutcomeCode.OUTCOME_CODE_TIMED_OUT ? 1_000 : 20_000;
+      const answer = failure({ node: 'slow', port: 80 }, { timeoutMs });
+      await eventually(() => lookups.includes('slow.example'));
+      agent.agent.reconfigure({ kind: 'loaded', exitOnStdinEnd: false, config: { ...agent.config, nodes: next } });
+      const { code, detail } = await promptly(answer, 'the answer');
+      assert.equal(code, expected, detail);
+    }
   });
 
   test('serves an unregistered root proxy until another with the same name registers', async () => {

@@ -17,6 +17,8 @@ rules:
 export interface AppSite {
   readonly deployment: JoinedDeployment;
   readonly port: number;
+  readonly agent: Awaited<ReturnType<JoinedDeployment['startAgent']>>;
+  readonly restartProxy: () => Promise<void>;
   /** Restarts the registry, so that new logins last this long. */
   readonly shortenLogins: (userTtlMs: number) => Promise<void>;
   /** Runs `xylem` as the administrator, and resolves with its output and errors. */
@@ -58,12 +60,18 @@ export async function startAppSiteAt(
     Object.assign(registry.keys, { authority: { certificateTtlMs: 3_600_000, userTtlMs } });
     await deployment.startRegistry();
   };
-  await deployment.startProxy('p1', root, web ?? (await writeTrustedCertificate(deployment.directory)));
+  const certificate = web ?? (await writeTrustedCertificate(deployment.directory));
+  let proxy = await deployment.startProxy('p1', root, certificate);
+  const restartProxy: AppSite['restartProxy'] = async () => {
+    proxy.kill('SIGTERM');
+    await proxy.exited;
+    proxy = await deployment.startProxy('p1', root, certificate);
+  };
   await deployment.joinAgent('berlin', 'a1', root);
   const nodes = [
     { name: 'app', ports: ports.map((local, index) => ({ port: 80 + index, address: `127.0.0.1:${local}` })) },
   ];
-  await deployment.startAgent('berlin', 'a1', root, { keys: { nodes, ...agentKeys } });
+  const agent = await deployment.startAgent('berlin', 'a1', root, { keys: { nodes, ...agentKeys } });
   await deployment.recorder.until('a tunnel', () => deployment.recorder.events(EVENT.claimRecorded)[0], 120_000);
   const xylem: AppSite['xylem'] = async (line, expected = 0) => {
     const { status, out, err } = await deployment.xylem([
@@ -95,7 +103,7 @@ export async function startAppSiteAt(
     assert.equal(status, 0, err);
     return readFileSync(join(directory, 'access-token'), 'utf8').trim();
   };
-  return { deployment, port, shortenLogins, xylem, addUser, enter };
+  return { deployment, port, agent, restartProxy, shortenLogins, xylem, addUser, enter };
 }
 
 export async function signIn(page: Page, user: string): Promise<void> {

@@ -32,6 +32,7 @@ class LogLines {
 
 export interface TestAgent {
   readonly agent: RunningAgent;
+  readonly config: AgentConfig;
   readonly log: LogLines;
 }
 
@@ -72,7 +73,7 @@ export async function startTestAgent(options: TestAgentOptions): Promise<TestAge
     ...options.changes,
   };
   const agent = await start(config, { logDestination: log, ...options.overrides });
-  return { agent, log };
+  return { agent, config, log };
 }
 
 /** A fake node on loopback that exposes its accepted sockets. */

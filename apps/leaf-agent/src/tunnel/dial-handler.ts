@@ -358,12 +358,28 @@ export class TunnelDialHandler {
       case 'grant-only':
         return { ...withoutNode, side: new GrantOnlyEndpoint(), id };
       case 'connect': {
-        const route = { address: issued.host.address, client: open.publishedClient, signal, resolve };
-        const opened = await protocol.open({ ...request, ...route, id, issued });
+        const route = { address: issued.host.address, client: open.publishedClient, resolve };
+        const opened = await this.#whileListed(node, target.port, signal, (attempt) =>
+          protocol.open({ ...request, ...route, signal: attempt, id, issued }),
+        );
         if (opened.kind === 'failed') share.release();
         return opened.kind === 'failed' ? opened : { ...opened, id, issued, protocol, share };
       }
     }
+  }
+
+  /** Ends an attempt to connect when its node leaves, because the address of a stopped container drops packets. */
+  async #whileListed<Result extends { readonly kind: string }>(
+    node: string,
+    port: number,
+    signal: AbortSignal,
+    connect: (signal: AbortSignal) => Promise<Result>,
+  ): Promise<Result | NodeDialFailure> {
+    const gone = new AbortController();
+    const stopWatching = this.#deps.nodes.watch(node, port, () => gone.abort());
+    const result = await connect(AbortSignal.any([signal, gone.signal])).finally(stopWatching);
+    if (result.kind !== 'failed' || !gone.signal.aborted) return result;
+    return nodeDialFailure('no-such-node', 'the node left, or changed its address, while the agent was connecting');
   }
 
   #resume(id: string, issued: IssuedGrant, attempt: number): DialSuccess | DialFailure {

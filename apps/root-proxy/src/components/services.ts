@@ -1,4 +1,6 @@
 /** Builds the features and the other dependencies of the operation handlers, and binds the handlers to them. */
+import { splitStatement } from '@xylem/discovery';
+import { readUnverifiedAddresses } from '@xylem/pki/statements';
 import { EVENT, observeWebCertificate } from '@xylem/service';
 import type { MethodBinding } from '@xylem/grpc';
 import { RegistryService } from '@xylem/wire/registry';
@@ -130,6 +132,10 @@ function buildWebServices(
     authorizer,
     onFault,
     isServedHere: link.isSiteProxy ? (target) => isServedHere(target, leaves, link) : undefined,
+    listServerAddresses: () => {
+      const { addressStatement = '' } = splitStatement(link.view()?.snapshot().statement ?? '');
+      return [config.domain, ...readUnverifiedAddresses(addressStatement)];
+    },
     pinCertificate: (pin) => link.unary(RegistryService.pinAppCertificate, pin),
     onFailure: (fields) => telemetry.log.warn(EVENT.appRequestFailed, fields),
   });

@@ -93,6 +93,8 @@ export class OpenConnection {
   reported = { upBytes: 0, downBytes: 0 };
   /** Set if the answer to the original dial was lost, and the connection was recovered by resuming it. */
   isRecovered = false;
+  /** Applies to a connection that terminates on this root proxy. */
+  onOutage: ResumePath['onOutage'];
   readonly #router: ConnectionOwner;
   #carried: Connection | undefined;
   #sealed: SealedRoute | undefined;
@@ -132,6 +134,7 @@ export class OpenConnection {
       group: `${formatTarget({ ...request, port })} ${request.path} ${request.userRequest.app} ${request.isRecorded === true}`,
       resume: (from) => this.#resume(connection, from),
       openStandby: (channel) => this.#openStandby(channel),
+      onOutage: (detail) => this.onOutage?.(detail),
     };
     return new ResumableClientEndpoint(this.lane, path, this.#router.resumes, recovered);
   }

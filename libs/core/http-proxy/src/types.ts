@@ -85,6 +85,11 @@ export interface UpstreamTransport {
   readonly mayStayIdle?: () => boolean;
   /** Reports whether the connection must get no new requests, for example because the server's name has moved. */
   readonly isRetired?: () => boolean;
+  /**
+   * Aborts with a ForwardingError when the route to the server has been down for some time, although it may recover. The
+   * requests that only wait for an answer then fail with that error. `isRetired` must be true from then on.
+   */
+  readonly outage?: AbortSignal;
   /** Tells the owner whether the connection is idle. The owner may destroy an idle connection to make room. */
   readonly setIdle?: (isIdle: boolean) => void;
 }

@@ -38,5 +38,10 @@ export type {
 } from './statements/types.ts';
 export { upgradeOrderSchema } from './statements/upgrade-order.ts';
 export { VerifiedCertificateCache } from './statements/verified-certificates.ts';
-export { StatementVerifier, isStatementSignedBy, readUnverifiedPublicationLogin } from './statements/verifier.ts';
+export {
+  StatementVerifier,
+  isStatementSignedBy,
+  readUnverifiedAddresses,
+  readUnverifiedPublicationLogin,
+} from './statements/verifier.ts';
 export type { VerifierOptions } from './statements/verifier.ts';

@@ -164,8 +164,10 @@ describe('an app', () => {
     assert.deepEqual([received['authorization'], received['proxy-authorization']], ['app credentials', undefined]);
   });
 
-  test("the web UI sends no 404 at an unknown name, which may have been an app's", async () => {
+  test("the web UI sends a program no page and no 404 at an unknown name, which may have been an app's", async () => {
     for (const [path, expected] of [
+      ['/', [421, 200]],
+      ['/healthz', [200, 200]],
       ['/v1/secret/data', [421, 404]],
       ['/assets/app.js', [421, 404]],
       ['/xylem/notes.txt', [421, 404]],

@@ -77,6 +77,8 @@ export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
   readonly audit: Pick<AuditLog, 'record'>;
   /** Set for a site proxy, to which the apps that it leaves to the server are unknown. */
   readonly isServedHere?: ((target: Target) => boolean) | undefined;
+  /** Returns the other host names, with or without a port, that are known to be the server's. */
+  readonly listServerAddresses: () => readonly string[];
   /** Reports a request that failed because of the app or the route to it. */
   readonly onFailure: (fields: Readonly<Record<string, string | number>>) => void;
   /** Reports an internal error. Its details are not sent to the client. */
@@ -155,7 +157,8 @@ export class WebAppProxy {
     if (authorizer.version === undefined) return isDomainName ? 'starting' : undefined;
     if (browsers.page === '' || name === normalizeHost(browsers.page) || this.isApp(name)) return undefined;
     if (authorizer.served.hadApp(name)) return 'removed';
-    return isDomainName ? 'unknown' : undefined;
+    const isUnknown = isDomainName && !this.#deps.listServerAddresses().some((own) => normalizeHost(own) === name);
+    return isUnknown ? 'unknown' : undefined;
   }
 
   /** Reports whether a client that offers both versions of HTTP gets HTTP/2. Only the apps served here can. */

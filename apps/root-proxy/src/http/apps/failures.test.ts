@@ -31,10 +31,26 @@ test('only a signed-in user and the log get the details of a failure behind the 
   const app = { leaf: 'home', node: 'nas', port: 80 };
   for (const authMethod of ['sign-in', 'key', 'public']) {
     for (const error of errors) {
-      const { text, detail, cause } = describeAppFailure(error, { authMethod, app });
+      const { text, detail, cause } = describeAppFailure(error, { authMethod, app, exchange: {} });
       assert.equal(/private|nas/.test(text), authMethod === 'sign-in', `${authMethod}, ${cause}: ${text}`);
       assert.match(detail, /private/);
     }
-    assert.match(describeAppFailure(new ForwardingError('bad-request', 'why'), { authMethod, app }).text, /why/);
+    assert.match(
+      describeAppFailure(new ForwardingError('bad-request', 'why'), { authMethod, app, exchange: {} }).text,
+      /why/,
+    );
+  }
+});
+
+test('a client is asked to come back only if repeating its request is safe', () => {
+  for (const [method, error, expected] of [
+    ['GET', new ForwardingError('tunnel-lost', 'why'), [503, '5']],
+    ['PROPFIND', new NotConnectedError('tunnel-lost', 'why'), [503, '5']],
+    ['POST', new ForwardingError('tunnel-lost', 'why'), [502, undefined]],
+    ['POST', new NotConnectedError('leaf-offline', 'why'), [503, '5']],
+    ['GET', new ForwardingError('reset', 'why'), [502, undefined]],
+  ]) {
+    const { status, headers } = describeAppFailure(error, { authMethod: 'public', exchange: { method } });
+    assert.deepEqual([status, new Map(headers).get('Retry-After')], expected, `${method} ${error.message}`);
   }
 });

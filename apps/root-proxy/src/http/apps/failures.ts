@@ -56,6 +56,9 @@ const APP_STATUS: Partial<Record<NotConnectedError['outcome'], number>> = {
   invalid: 502,
 };
 
+/** Methods without side effects, which a client may repeat even if the app has received the first attempt. */
+const SAFE_METHOD = /^(?:GET|HEAD|OPTIONS|TRACE|QUERY|PROPFIND|REPORT|SEARCH)$/;
+
 /** Returns the error for a request whose tunnel was lost after the dial had succeeded. */
 export function tunnelLostError(detail: string): ForwardingError {
   return new ForwardingError('tunnel-lost', `${DIAL_PROBLEMS['tunnel-lost']} (${detail})`);
@@ -73,7 +76,8 @@ export function describeAppFailure(error: unknown, request: AppRequest | undefin
       detail: error.message,
     };
   }
-  const failure = describeUpstreamFailure(error, request);
+  const described = describeUpstreamFailure(error, request);
+  const failure = described && inviteRetry(described, request?.exchange.method ?? '');
   if (failure === undefined || request?.authMethod === 'sign-in') return failure;
   // Visitors learn only the cause. The details name nodes and certificates, and quote what the server has sent.
   if (failure.status >= 500)
@@ -81,6 +85,12 @@ export function describeAppFailure(error: unknown, request: AppRequest | undefin
   return failure.status === 403
     ? { ...failure, text: 'Access to this app is restricted. Ask its publisher.\n' }
     : failure;
+}
+
+/** Asks the client to come back if the app is only away, unless the request may already have changed something. */
+function inviteRetry(failure: AppFailure, method: string): AppFailure {
+  const isRepeatable = failure.status === 503 || (failure.cause === 'tunnel-lost' && SAFE_METHOD.test(method));
+  return isRepeatable ? { ...failure, status: 503, headers: [...failure.headers, ['Retry-After', '5']] } : failure;
 }
 
 function describeUpstreamFailure(error: unknown, request: AppRequest | undefined): AppFailure | undefined {

@@ -26,10 +26,12 @@ export function dialUpstream(
   const { promise, resolve, reject } = Promise.withResolvers<UpstreamTransport>();
   let open: OpenConnection | undefined;
   let onEvicted: (() => void) | undefined;
+  const outage = new AbortController();
   const transport: UpstreamTransport = {
     stream,
+    outage: outage.signal,
     mayStayIdle: () => open?.lane.isOpen === true && open.tunnel?.allowsIdle === true,
-    isRetired: () => open?.isRetired === true,
+    isRetired: () => outage.signal.aborted || open?.isRetired === true,
     setIdle: (isIdle) => {
       onEvicted = isIdle ? () => stream.destroy() : undefined;
       if (open !== undefined) dials.setPooled(open, onEvicted);
@@ -49,6 +51,7 @@ export function dialUpstream(
       return reject(error);
     }
     open = answer.connection;
+    open.onOutage = (detail) => outage.abort(tunnelLostError(detail));
     onGranted(open.dial.grant);
     const onDenied = (_detail: string, reason: string): void => {
       if (reason === 'denied') stream.destroy(new ForwardingError('tunnel-lost', 'access to the app has ended'));

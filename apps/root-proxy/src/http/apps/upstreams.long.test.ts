@@ -294,7 +294,7 @@ describe('each cause of a 502 has its own message and log line', () => {
       once(heldHttp2, 'request'),
     ]);
     const failures = ['held', 'held-tls', 'held-h2c'].map((app) =>
-      assertBadGateway(app, 'tunnel-lost', /tunnel to the site's agent was lost/),
+      assertBadGateway(app, 'tunnel-lost', /tunnel to the site's agent was lost/, 503),
     );
     await Promise.all([...failures, arrived.then(() => agent.stop())]);
   });

@@ -10,7 +10,9 @@ test('a program gets neither a page nor a 404 from the web UI at a name that may
     ['PROPFIND /', {}, false, [503, 421, 421]],
     ['GET /notes.txt', { accept: 'text/html' }, false, [503, 421, 421]],
     ['GET /notes.txt', PAGE, false, [503, undefined, undefined]],
-    ['GET /', {}, false, [503, 421, undefined]],
+    ['GET /', {}, false, [503, 421, 421]],
+    ['HEAD /', {}, false, [503, 421, 421]],
+    ['GET /', PAGE, false, [503, undefined, undefined]],
     ['GET /assets/app.js', {}, false, [503, 421, undefined]],
     ['GET /v1/users', {}, true, [undefined, 421, undefined]],
   ]) {
@@ -33,11 +35,13 @@ test('any host name may belong to an app, unless it is known to be the web UI', 
     [1, '', 'dav.example', undefined],
     [1, 'xylem.example:7200', 'xylem.example', undefined],
     [1, 'xylem.example', 'localhost', undefined],
+    [1, 'xylem.example', 'lb.example', undefined],
     [1, 'xylem.example', 'dav.example', 'unknown'],
     [1, 'xylem.example', 'old.example', 'removed'],
   ]) {
     const served = { apps: new Map(), published: new Map(), hadApp: (name) => name === 'old.example' };
-    const proxy = new WebAppProxy({ browsers: { page }, authorizer: { version, served } });
+    const listServerAddresses = () => ['lb.example:7200'];
+    const proxy = new WebAppProxy({ listServerAddresses, browsers: { page }, authorizer: { version, served } });
     assert.equal(proxy.classifyStrayHost(host), expected, host);
     proxy.close();
   }

@@ -20,8 +20,8 @@ export function findStrayRefusal(host: StrayHost, request: WebUiRequest): HttpSt
   const { method, path, hasOperation } = request;
   if (host !== 'removed' && hasOperation) return undefined;
   if (host === 'starting') return refuseStrayHost(host);
-  // Monitors request the front page under any name of the web UI.
-  const isOwnFile = (method === 'GET' || method === 'HEAD') && (path === '/' || path.startsWith('/assets/'));
+  // The front page is not among these files: a monitor of a removed app would take it for the app.
+  const isOwnFile = (method === 'GET' || method === 'HEAD') && path.startsWith('/assets/');
   return isNavigation(request) || (host === 'unknown' && isOwnFile) ? undefined : refuseStrayHost(host);
 }
 

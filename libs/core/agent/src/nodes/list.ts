@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { isUdp, formatPort } from '@xylem/base';
 import type { ProxyProtocolVersion } from '@xylem/net';
 import { parseServiceAddress } from '@xylem/service';
@@ -78,6 +79,7 @@ export class NodeList {
   readonly book = new AddressBook();
   readonly #machine: string;
   readonly #unconfirmed = new Set<string>();
+  readonly #watchers = new Set<() => void>();
   #isSshServer: (node: string, port: number) => boolean = () => false;
   /** Called when `offered` has changed because of a database's state, a node's addresses or its SSH ports. */
   onChanged: () => void = () => undefined;
@@ -121,6 +123,17 @@ export class NodeList {
       }))
       .map((node) => this.#withSshPorts(node))
       .sort((a, b) => (a.name < b.name ? -1 : 1));
+    for (const check of this.#watchers) check();
+  }
+
+  /** Calls `onGone` if a listed port is removed or gets another address. Returns a function that stops watching. */
+  watch(name: string, port: number, onGone: () => void): () => void {
+    const address = this.#nodes.get(name)?.get(port);
+    const check = (): void => {
+      if (address !== undefined && !isDeepStrictEqual(this.#nodes.get(name)?.get(port), address)) onGone();
+    };
+    this.#watchers.add(check);
+    return () => void this.#watchers.delete(check);
   }
 
   /** Returns the node addresses to advertise, limited to the space that remains after `offered` and `reservedBytes`. */

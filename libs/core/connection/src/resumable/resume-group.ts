@@ -16,6 +16,8 @@ const MAX_QUEUED_WITHOUT_STANDBY = 256;
  * connections.
  */
 const RESET_NOTICE_MS = 3_000;
+/** A gap that lasts longer than this is reported as an outage. A restart of a root proxy or an agent is shorter. */
+const OUTAGE_MS = 5_000;
 
 interface Member {
   readonly id: string;
@@ -105,7 +107,9 @@ export class ResumeGroup {
     const now = this.#clock.now();
     for (const member of [...this.#busy, ...(this.#standby === 'open' ? [] : this.#idle)]) {
       const limitMs = member.connection.isReset ? RESET_NOTICE_MS : RESUME_TIMEOUT_MS;
-      if (now - Math.max(member.since, succeededAt) <= limitMs) continue;
+      const waitedMs = now - Math.max(member.since, succeededAt);
+      if (waitedMs > OUTAGE_MS) member.connection.path.onOutage?.(`${member.lostBy}; ${detail}`);
+      if (waitedMs <= limitMs) continue;
       const cause = `${member.lostBy}; could not resume the connection within ${RESUME_TIMEOUT_MS / 1_000} s: ${detail}`;
       this.#abort(member, 'tunnel-lost', cause);
     }

@@ -47,6 +47,8 @@ export interface ResumePath {
   resume(request: ResumeRequest): Promise<ResumeResult>;
   /** Opens a standby channel and joins it to `channel`. Resolves with undefined on success. */
   openStandby(channel: Endpoint): Promise<ResumeFailure | undefined>;
+  /** Called after each failure once attempts have been failing for some seconds. The connection may still resume. */
+  onOutage?(detail: string): void;
 }
 
 /** The user's end of a connection that has no lane. */

@@ -1,10 +1,10 @@
 /** Gives each HTTP/1.1 request a connection of its client. docs/internals/decisions/app-pool.md explains the limits. */
 import { ForwardingError } from '../forwarding-error.ts';
-import { headerValues } from '../headers.ts';
 import type { UpstreamRequest, UpstreamRoute } from '../types.ts';
 import { connectUpstream } from './connect.ts';
 import { PooledConnection, SHORT_IDLE_MS } from './pooled-connection.ts';
 import type { ConnectionNeed } from './pooled-connection.ts';
+import { isUpload } from './uploads.ts';
 
 /** Maximum concurrent requests per pool key, without and with event streams. */
 const MAX_ACTIVE = 128;
@@ -19,7 +19,6 @@ const MAX_BROWSER_CONNECTIONS = 48;
 const LONG_RUNNING_MS = 10_000;
 /** After this long without a first response on a new connection, those that have been idle as long are closed. */
 export const BLOCKED_MS = 1_000;
-const UPLOAD_BYTES = 65_536;
 /** How long browsers are held to their usual number of connections after the server has failed to serve more. */
 const SMALL_SERVER_MS = 3_600_000;
 /** An extra connection that takes this long to open counts as such a failure: the device or its link is too slow. */
@@ -237,8 +236,8 @@ export class Http1ConnectionPool {
 }
 
 /** Orders requests so that none waits behind one with a lower limit, or behind an upload. */
-function rankOf({ request: { isMultiplexingBrowser, body, headers }, need }: Waiter): number {
-  if (!isMultiplexingBrowser) return 0;
+function rankOf({ request, need }: Waiter): number {
+  if (!request.isMultiplexingBrowser) return 0;
   if (need === 'any') return 1;
-  return body === undefined || Number(headerValues(headers, 'content-length')[0]) <= UPLOAD_BYTES ? 2 : 3;
+  return isUpload(request) ? 3 : 2;
 }

@@ -8,6 +8,7 @@ import { BLOCKED_MS, Http1ConnectionPool } from './connection-pool.ts';
 import type { ServerState } from './connection-pool.ts';
 import type { ConnectionNeed, PooledConnection } from './pooled-connection.ts';
 import { ResponseReader } from './response-reader.ts';
+import { isUpload } from './uploads.ts';
 
 const SWEEP_MS = 250;
 /** Methods for which some servers do not read the body, and would parse it as the next request on the connection. */
@@ -83,9 +84,13 @@ async function exchange(
   connection: PooledConnection,
   reader: ResponseReader,
 ): Promise<UpstreamResponse> {
-  const [{ signal, body, method }, { stream }] = [request, connection];
+  const [{ signal, body, method }, { stream }, { outage }] = [request, connection, connection.transport];
   const abort = (): void => void stream.destroy();
   signal.addEventListener('abort', abort);
+  const giveUp = (): void => {
+    if (!reader.hasReceived && !isUpload(request) && outage?.reason instanceof Error) stream.destroy(outage.reason);
+  };
+  outage?.addEventListener('abort', giveUp);
   try {
     signal.throwIfAborted();
     const isChunked = body !== undefined && headerValues(request.headers, 'content-length').length === 0;
@@ -118,6 +123,8 @@ async function exchange(
     signal.removeEventListener('abort', abort);
     abort();
     throw error;
+  } finally {
+    outage?.removeEventListener('abort', giveUp);
   }
 }
 

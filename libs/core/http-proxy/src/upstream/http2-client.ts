@@ -16,6 +16,7 @@ import type {
 import { connectUpstream, findConnectionFailure, UPSTREAM_HANDSHAKE_MS } from './connect.ts';
 import { ReplayableBody } from './replayable-body.ts';
 import { UnreadLimit } from './unread-limit.ts';
+import { isUpload } from './uploads.ts';
 
 /** How long a session without requests stays open. */
 const IDLE_MS = 30_000;
@@ -34,6 +35,7 @@ interface Connection {
   /** Node no longer exposes this once the session is destroyed. */
   readonly transport: Duplex;
   readonly isRetired: UpstreamTransport['isRetired'];
+  readonly outage: UpstreamTransport['outage'];
   readonly streams: Set<ClientHttp2Stream>;
   /** The last stream that the server may have processed, which a GOAWAY tells. */
   lastStream: number;
@@ -162,12 +164,19 @@ export class Http2UpstreamClient {
 
 async function openSession(route: UpstreamRoute): Promise<Connection> {
   const { stream, transport } = await connectUpstream(route, 'h2');
-  const { isRetired } = transport;
+  const { isRetired, outage } = transport;
   const settings = { ...HTTP2_SESSION_OPTIONS.settings, enablePush: false };
   const options = { ...HTTP2_SESSION_OPTIONS, settings, maxSessionMemory: SESSION_MEMORY_MB };
   // The URL is a placeholder: the connection is already open, and each request sets its own `:authority`.
   const session = connect('http://upstream', { ...options, createConnection: () => stream });
-  const connection: Connection = { session, transport: stream, isRetired, streams: new Set(), lastStream: Infinity };
+  const connection: Connection = {
+    session,
+    transport: stream,
+    isRetired,
+    outage,
+    streams: new Set(),
+    lastStream: Infinity,
+  };
   session.on('goaway', (_code: number, lastStream: number) => (connection.lastStream = lastStream));
   session.on('error', ignoreError).once('close', () => stream.destroy());
   const end = (): void => endHttp2Session(session, connection.streams);
@@ -211,7 +220,7 @@ async function exchange(
   unread: UnreadLimit,
 ): Promise<UpstreamResponse> {
   const { method, target, headers, body, acceptsTrailers } = request;
-  const { session, streams } = connection;
+  const { session, streams, outage } = connection;
   request.signal.throwIfAborted();
   if (session.destroyed || session.closed) throw unprocessed(connectionLost(connection));
   const cancel = new AbortController();
@@ -247,11 +256,16 @@ async function exchange(
   const isRefused = (): boolean => stream.rstCode === constants.NGHTTP2_REFUSED_STREAM || id > connection.lastStream;
   const responseBody = readHttp2Body(stream, failure);
   if (body !== undefined) sendBody(stream, body).catch(abort);
-  const event = await new Promise<HeadersEvent>((resolve, reject) => {
-    stream.once('response', (...received: HeadersEvent) => resolve(received));
-    // Call read(0), because a stream that is reset with NO_ERROR emits 'close' only after it has been read.
-    stream.once('close', () => reject(interimError ?? (isRefused() ? unprocessed(failure()) : failure()))).read(0);
-  });
+  const { promise: answered, resolve, reject } = Promise.withResolvers<HeadersEvent>();
+  stream.once('response', (...received: HeadersEvent) => resolve(received));
+  // Call read(0), because a stream that is reset with NO_ERROR emits 'close' only after it has been read.
+  stream.once('close', () => reject(interimError ?? (isRefused() ? unprocessed(failure()) : failure()))).read(0);
+  const giveUp = (): void => {
+    reject(outage?.reason);
+    abort();
+  };
+  if (!isUpload(request)) outage?.addEventListener('abort', giveUp);
+  const event = await answered.finally(() => outage?.removeEventListener('abort', giveUp));
   const isBodiless = (event[1] & constants.NGHTTP2_FLAG_END_STREAM) !== 0;
   const release = (): Promise<void> => {
     if (!stream.closed) abort();

@@ -241,6 +241,12 @@ export function readUnverifiedPublicationLogin(text: string): string | undefined
   return data?.only !== undefined && data.jti.startsWith('published ') ? data.jti : undefined;
 }
 
+/** Returns the current and earlier addresses in an address statement, without checking the signature. */
+export function readUnverifiedAddresses(text: string): readonly string[] {
+  const { data } = CLAIM_SCHEMAS.addresses.safeParse(decodeJson(text.split('.', 2)[1] ?? ''));
+  return data === undefined ? [] : [...data.content.current, ...data.content.earlier];
+}
+
 /** Decodes base64url JSON. Returns undefined if it is malformed. */
 function decodeJson(part: string): unknown {
   return parseJson(Buffer.from(part, 'base64url').toString('utf8'));
