@@ -63,8 +63,8 @@ export async function startAppSiteAt(
   const certificate = web ?? (await writeTrustedCertificate(deployment.directory));
   let proxy = await deployment.startProxy('p1', root, certificate);
   const restartProxy: AppSite['restartProxy'] = async () => {
-    proxy.kill('SIGTERM');
-    await proxy.exited;
+    proxy.service.kill('SIGTERM');
+    await proxy.service.exited;
     proxy = await deployment.startProxy('p1', root, certificate);
   };
   await deployment.joinAgent('berlin', 'a1', root);

@@ -51,6 +51,6 @@ test('a client is asked to come back only if repeating its request is safe', () 
     ['GET', new ForwardingError('reset', 'why'), [502, undefined]],
   ]) {
     const { status, headers } = describeAppFailure(error, { authMethod: 'public', exchange: { method } });
-    assert.deepEqual([status, new Map(headers).get('Retry-After')], expected, `${method} ${error.message}`);
+    assert.deepEqual([status, new Map(headers).get('Retry-After')], expected, JSON.stringify([method, error]));
   }
 });
