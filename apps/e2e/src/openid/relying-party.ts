@@ -15,6 +15,7 @@ export interface AuthorizationAnswer {
   readonly status: number;
   readonly outcome?: string;
   readonly location?: string;
+  readonly needsConsent?: boolean;
   readonly detail?: string;
   readonly error?: string;
   readonly code?: string;

@@ -21,7 +21,7 @@ import type { ModelDeployment } from './deployment.ts';
 import { renewLate, returnLate } from './late-renewal.ts';
 import { presentAppCookie } from './paths/app-cookie.ts';
 import { presentCertificates } from './paths/cli.ts';
-import { findSigningKey } from './paths/openid.ts';
+import { findSigningKey, reuseRefreshToken } from './paths/openid.ts';
 import { recordingMark } from './recordings.ts';
 import { toEnrolmentAddresses, withChannel } from './registry.ts';
 import { findHostUsers, findSessions, readReport } from './report.ts';
@@ -134,6 +134,7 @@ const CHECKERS: Checkers = {
   }),
   sessions: async (deployment, _, state) => ({ kind: 'allowed', detail: await findSessions(deployment, state) }),
   signingKey: (deployment, { login }) => findSigningKey(deployment, login),
+  replacedToken: reuseRefreshToken,
   certificate: presentCertificates,
   siteProxy: ({ directory, registry }) =>
     renewIdentity(join(directory, TOKYO_PROXY), toEnrolmentAddresses(registry.addresses.enrol)).then(

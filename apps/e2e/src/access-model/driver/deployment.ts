@@ -91,6 +91,8 @@ export class ModelDeployment {
   readonly publicationKeys = new Map<string | undefined, string>();
   /** Every secret of the OpenID client, the IDs of the keys that have signed, and those that were last published. */
   readonly openId = { secrets: [] as string[], signers: new Set<string>(), published: [] as string[] };
+  /** Presents the refresh token of the latest `replacedToken` check after its grace period. Resolves with whether it works. */
+  reuseTokenLate: (() => Promise<boolean>) | undefined;
   readonly directory: string;
   readonly programs: Programs;
   readonly nodes: Nodes;

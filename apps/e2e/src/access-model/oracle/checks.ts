@@ -68,6 +68,8 @@ const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Ki
     (!state.withdrawn.has('web') && (by === 'name' || Object.keys(labelsOf(state, 'web')).length > 0)) || undefined,
   sessions: ({ sessions }) => sessions.length > 0 || undefined,
   signingKey: (state, { login }) => expectAttempt(state, { open: 'openid', target: 'web:http', as: login }).isAllowed,
+  replacedToken: (state, { login, isLate }) =>
+    !isLate && expectAttempt(state, { open: 'openid', target: 'web:http', as: login }).isAllowed,
   certificate: judgeCertificate,
   siteProxy: ({ hasSiteProxy }) => hasSiteProxy,
   lateRenewal: (_, { isRevoked }) => !isRevoked,

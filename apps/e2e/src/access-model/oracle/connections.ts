@@ -1,5 +1,5 @@
 /** Which new connections are allowed, and what becomes of open ones. */
-import { fateOfSignIn, isBriefSignIn, judgeSignIn } from './openid.ts';
+import { describeSignIn, fateOfSignIn, judgeSignIn } from './openid.ts';
 import { noteSession } from './report.ts';
 import {
   isAdministrator,
@@ -32,7 +32,7 @@ import {
   userNameOf,
 } from './state.ts';
 import type { Connection, State, User, Verdict } from './state.ts';
-import { BRIEFLY, IN_PLAIN_HEADERS, OWN_HOST } from './steps.ts';
+import { IN_PLAIN_HEADERS, OWN_HOST } from './steps.ts';
 import type { Action, Attempt, Expectation, Fate, RecordingKind } from './steps.ts';
 import {
   HOSTS,
@@ -279,7 +279,7 @@ export function expectAttempt(state: State, attempt: Attempt): Expectation {
   if (state.uplink !== 'up' && usesSiteProxy(path, attempt.as)) return { isAllowed: undefined };
   if (path === 'openid') {
     const user = state.users.get(userNameOf(attempt.as ?? ''));
-    const detail = user && `${formatIdentity(state, user)}${isBriefSignIn(state, user) ? BRIEFLY : ''}`;
+    const detail = user && `${formatIdentity(state, user)}${describeSignIn(state, user, attempt)}`;
     return { isAllowed: judgeSignIn(state, attempt), ...(detail && { detail }) };
   }
   // Anyone may visit the name of the second app while it is published.

@@ -4,6 +4,7 @@ import type { Effects } from './effect.ts';
 import { grantingRules, mayDial, viewFromApp } from './rules.ts';
 import { all, isLoginValid, userNameOf } from './state.ts';
 import type { Connection, State, User, Verdict } from './state.ts';
+import { BRIEFLY, IF_CONFIRMED } from './steps.ts';
 import type { Action, Attempt, Fate } from './steps.ts';
 
 export const CLIENT_EFFECTS = {
@@ -51,17 +52,28 @@ function judge(state: State, name: string, ignoresAge: boolean): Verdict {
   return all(isLoginValid({ ...state, logins }, name), mayDial(viewFromRegistry(state), user, 'web:http', dial));
 }
 
+/** A client without a secret may return to any loopback port. Any program could be listening, so the user confirms. */
+function isDesktopSignIn({ client }: State, { redirect }: Attempt): boolean {
+  return client?.secret === 0 && redirect === 'loopback';
+}
+
 export function judgeSignIn(state: State, attempt: Attempt): Verdict {
   const { as = '', redirect = 'main', withOldSecret, flaw, isPrompt = false } = attempt;
   if (!state.logins.has(as)) return undefined;
   const isProven = withOldSecret !== true && (flaw !== 'no-pkce' || state.client?.secret !== 0);
-  return all(state.client?.redirects.includes(redirect), isProven, judge(state, as, isPrompt));
+  const isPortAllowed = flaw !== 'port' || isDesktopSignIn(state, attempt);
+  return all(state.client?.redirects.includes(redirect), isPortAllowed, isProven, judge(state, as, isPrompt));
 }
 
 /** Whether only brief approvals let the user open the app. */
-export function isBriefSignIn(state: State, user: User): boolean {
+function isBriefSignIn(state: State, user: User): boolean {
   const requests = new Map([...state.requests].filter(([, { isBrief }]) => !isBrief));
   return grantingRules(viewFromRegistry({ ...state, requests }), user, 'web:http').length === 0;
+}
+
+/** Returns the conditions of an allowed sign-in, as text that follows the user's identity. */
+export function describeSignIn(state: State, user: User, attempt: Attempt): string {
+  return `${isBriefSignIn(state, user) ? BRIEFLY : ''}${isDesktopSignIn(state, attempt) ? IF_CONFIRMED : ''}`;
 }
 
 /** A sign-in is no connection, so neither a restart nor `cutOpenConnections` affects it. */

@@ -226,6 +226,8 @@ export interface Checks {
   recording: OfLogin & { readonly of: string };
   /** Signs in with OpenID, and finds the key of the ID token. The previous such check must have seen that key published. */
   signingKey: OfLogin;
+  /** Signs in without a secret, and uses a refresh token twice. With `isLate`, uses that token again after its grace period. */
+  replacedToken: OfLogin & { readonly isLate: boolean };
   /** Reads the access report, without a login as the local administrator. */
   report: Partial<OfLogin>;
   /** Reads who can reach `web` by any name, by asking the access report for the node or for its labels. */
@@ -265,8 +267,8 @@ export interface Attempt {
   readonly isSecondApp?: true;
   /** The address to which an OpenID sign-in returns, by default `main`. */
   readonly redirect?: Redirect;
-  /** The app sends no PKCE challenge, or asks for the `http://` form of its address. */
-  readonly flaw?: 'no-pkce' | 'http';
+  /** The app sends no PKCE challenge, or asks for the `http://` form of its address, or for another port. */
+  readonly flaw?: 'no-pkce' | 'http' | 'port';
   /** The app presents the client secret before the latest one. */
   readonly withOldSecret?: true;
   /** An OpenID sign-in follows its login at once, so even a brief login has not expired. */
@@ -306,6 +308,8 @@ export const OWN_HOST = 'its own host';
 export const IN_PLAIN_HEADERS = ', also in plain headers';
 /** An ID token expires no later than a brief approval does. */
 export const BRIEFLY = ', briefly';
+/** The user must confirm an OpenID sign-in before the app gets its code. */
+export const IF_CONFIRMED = ', if confirmed';
 /** A command names the site proxy as unconfirmed, and does not say that connections are closed. */
 export const UNCONFIRMED = 'unconfirmed by the site proxy';
 export const WITH_FACTOR = 'with a second factor';

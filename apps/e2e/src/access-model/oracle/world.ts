@@ -178,7 +178,8 @@ export const PLACES: readonly Place[] = [
 export type App = 'first' | 'second';
 /** The redirect addresses that the first app's OpenID client can have. */
 export const REDIRECTS = ['main', 'other'] as const;
-export type Redirect = (typeof REDIRECTS)[number];
+/** `loopback` is the address of a desktop app, which is registered without a port. */
+export type Redirect = (typeof REDIRECTS)[number] | 'loopback';
 /** The key of this name is limited to the path of the same name. */
 export const PATH_KEY = 'hook';
 /** The key of this name is a client certificate. */

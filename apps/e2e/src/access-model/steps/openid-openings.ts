@@ -10,8 +10,11 @@ const SIGN_ON: Step = { do: 'logIn', login: SAM, signOnGroups: ['dev'] };
 const NEW_SECRET: Step = { do: 'setClient', hasNewSecret: true };
 const NO_SECRET: Step = { do: 'setClient', hasNoSecret: true };
 const ONLY_OTHER: Step = { do: 'setClient', redirects: ['other'] };
+const WITH_LOOPBACK: Step = { do: 'setClient', redirects: ['main', 'other', 'loopback'] };
 const EVERY_WAY = [{}, { redirect: 'other' }, { withOldSecret: true }, { flaw: 'no-pkce' }, { flaw: 'http' }] as const;
+const EVERY_PORT = [{ redirect: 'loopback' }, { redirect: 'loopback', flaw: 'port' }, { flaw: 'port' }] as const;
 
+const tryEveryPort = (): readonly Step[] => EVERY_PORT.map((more) => signInToApp(ALICE, more));
 const tryEveryWay = (): readonly Step[] => EVERY_WAY.map((more) => signInToApp(ALICE, more));
 const signingKey = (login: string): Step => ({ check: 'signingKey', login });
 const keep = (login: string): Step => signInToApp(login, { keep: login });
@@ -95,13 +98,21 @@ export const OPENID_OPENINGS = {
     ...join(ALICE, 'dev'),
     keep(ALICE),
     NO_SECRET,
+    { check: 'replacedToken', login: ALICE, isLate: false },
+    WITH_LOOPBACK,
     ...tryEveryWay(),
-    ...around(ALICE, { do: 'logOut', login: ALICE }, LOG_IN),
+    ...tryEveryPort(),
+    ...join(BOB, 'dev'),
+    ...around(BOB, { do: 'logOut', login: BOB }, { do: 'logIn', login: BOB }),
+    ...around(BOB, { do: 'disableUser', user: 'bob' }),
     ...around(ALICE, policy([]), policy([APP])),
     keep(ALICE),
     { do: 'backUp' },
     NEW_SECRET,
     ...tryEveryWay(),
+    ...tryEveryPort(),
+    // The steps above pass the time of the grace period.
+    { check: 'replacedToken', login: ALICE, isLate: true },
     { do: 'restore' },
     signInToApp(ALICE, { withOldSecret: true }),
   ],

@@ -323,6 +323,8 @@ const CHECKS: { readonly [Kind in keyof Checks]: Proposer<Checks[Kind]> } = {
   appCookie: [0, ofLogin],
   // Only an opening can make sure that a check precedes each replacement of the key.
   signingKey: [0, ofLogin],
+  // Only an opening has a client without a secret.
+  replacedToken: [0, (source) => ({ ...ofLogin(source), isLate: false })],
   changePasskeys: [1, ofLogin],
   downloadLink: [1, ofLogin],
   invitation: [1, ofUser],
