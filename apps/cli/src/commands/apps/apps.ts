@@ -30,7 +30,7 @@ import {
   describeSources,
   explainPrivateSources,
 } from '../../shared/publications/options.ts';
-import { makePrivate, makePublic } from './public-access.ts';
+import { openPublicAccess } from './public-access.ts';
 import { describeKey, publish, unpublish } from '../../shared/publications/publications.ts';
 import type { PublishFlags } from '../../shared/publications/publications.ts';
 import { warningLines } from '../../shared/output/warnings.ts';
@@ -177,16 +177,40 @@ async function putApp(registry: Registry, self: Command, terminal: Terminal): Pr
     openTo,
     disallow,
     isUpdate: self.name() === 'set',
+    ...(isPublic === true && { mustBeShareable: true }),
   };
   const editsPolicy = request.upstream !== '' || options.length + allow.length + openTo.length + disallow.length > 0;
   if (!editsPolicy && isPublic === undefined)
     throw new CommandError(STATUS.usage, 'nothing to change; see: xylem apps set --help');
-  if (isPublic === false) await makePrivate(selectSharingClient(connectionFlags(self)), request.host);
+  const access = isPublic === undefined ? undefined : await openPublicAccess(adminFlags(self), request.host);
+  // The app becomes private first and public last, so that visitors never see a mix of old and new options.
+  if (isPublic === false) {
+    if (editsPolicy) await checkChange(registry, request, terminal);
+    await access?.makePrivate();
+  }
   if (editsPolicy)
     reportChange((await registry.channel.unary(AdminService.putApp, request, registry.deadlineMs)).change, terminal);
-  if (isPublic === true) await makePublic(selectSharingClient(connectionFlags(self)), request.host, source);
+  if (isPublic === true)
+    await access?.makePublic(source).catch((error: unknown) => {
+      const retry = ['xylem apps set', request.host, '--public', ...(source ?? []).map((each) => `--source ${each}`)];
+      if (editsPolicy) terminal.note(`the app was saved, but --public failed; to try again, run: ${retry.join(' ')}\n`);
+      throw error;
+    });
   terminal.note(explainPrivateSources(source));
   return showApp(registry, self, true);
+}
+
+/** Rejects if the registry would refuse a change. */
+async function checkChange(
+  { channel, deadlineMs }: Registry,
+  app: admin.PutAppRequest,
+  terminal: Terminal,
+): Promise<void> {
+  const { policyVersion } = await channel.unary(AdminService.getApp, { host: app.host }, deadlineMs);
+  // A registry of 0.8 reports no version, and cannot check a change without making it.
+  if (policyVersion === undefined) return;
+  const { managedBy, lines } = await channel.unary(AdminService.editPolicy, { app, checkOnly: true }, deadlineMs);
+  reportChange({ managedBy, lines, revokedKeys: [], warnings: [] }, terminal);
 }
 
 /** Prints a change's warnings and revoked keys. Throws a CommandError if `xylem apply` manages the policy. */

@@ -1,5 +1,6 @@
 import { formatTarget, listFirst, suggest } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
+import type { Call } from '@xylem/operations/operation';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
 import {
   formatAccessDuration,
@@ -55,6 +56,7 @@ interface AppServiceDeps {
   readonly supplied: SuppliedCertificates;
 }
 
+type Caller = Pick<Call, 'actor' | 'callerName'>;
 type EditConditions = Partial<Pick<admin.EditPolicyRequest, 'expectedVersion' | 'checkOnly'>>;
 
 interface AppEdit extends Awaited<ReturnType<typeof editPolicyText>> {
@@ -125,14 +127,18 @@ export class AppService {
     };
   }
 
-  async put(request: admin.PutAppRequest, actor: string): Promise<admin.AppChange> {
-    return toAppChange(await this.#put(request, actor));
+  async put(request: admin.PutAppRequest, caller: Caller): Promise<admin.AppChange> {
+    return toAppChange(await this.#put(request, caller));
   }
 
   /** Like `put`, but reports who gains and loses access, and can do so without storing the change. */
-  async review(app: admin.PutAppRequest, actor: string, conditions: EditConditions): Promise<admin.EditPolicyResponse> {
+  async review(
+    app: admin.PutAppRequest,
+    caller: Caller,
+    conditions: EditConditions,
+  ): Promise<admin.EditPolicyResponse> {
     const { activePolicy } = this.#deps;
-    const { before, text, baseVersion, version, managedBy, lines, warnings } = await this.#put(app, actor, conditions);
+    const { before, text, baseVersion, version, managedBy, lines, warnings } = await this.#put(app, caller, conditions);
     const [earlier, later] = [readState({ text: before }, activePolicy), readState({ text }, activePolicy)];
     const { changes, omitted, incomplete } = diffAccess(earlier, later, Date.now());
     return {
@@ -147,13 +153,21 @@ export class AppService {
     };
   }
 
-  async #put(request: admin.PutAppRequest, actor: string, conditions?: EditConditions): Promise<AppEdit> {
+  async #put(
+    request: admin.PutAppRequest,
+    { actor, callerName }: Caller,
+    conditions?: EditConditions,
+  ): Promise<AppEdit> {
+    const { activePolicy, publications } = this.#deps;
     const host = readAppHost(request.host);
     const edit = (policy: YamlText): YamlText => {
       const exists = findAppKey(policy, host) !== undefined;
       if (request.isUpdate && !exists) throw missingAppError(host);
       if (!request.isUpdate) this.#assertFree(host, exists);
-      return putApp(policy, { ...request, host });
+      const draft = putApp(policy, { ...request, host });
+      if (request.mustBeShareable === true)
+        publications.checkSharing(callerName, host, readState(draft, activePolicy).policy);
+      return draft;
     };
     const edited = await this.#edit(host, actor, edit, conditions);
     const ofPort = request.allow.length > 0 ? warnOfPortRule(readApps(edited.text) ?? new Map(), host) : [];

@@ -34,7 +34,7 @@ export const APP_OPERATIONS: readonly Operation<Services>[] = [
     viaRootProxy: 'recent-login',
     mayRemoveAccess: true,
     rateLimit: POLICY_EDITS,
-    handle: async (request, { apps, actor }) => ({ change: await apps.put(request, actor) }),
+    handle: async (request, context) => ({ change: await context.apps.put(request, context) }),
   }),
   operation(AdminService.removeApp, {
     route: 'DELETE /v1/apps/{host}',

@@ -189,6 +189,19 @@ export class ActivePolicy {
     };
   }
 
+  /** Returns the decisions that would follow from a policy that is not stored yet, with the current approvals. */
+  previewDecisions(draft: Policy): TargetDecisions {
+    const { now } = this.#hooks;
+    const written = withUnconfirmedGroups(draft);
+    const policy = { ...written, rules: [...withoutExpiredRestrictions(written.rules, now()), ...this.#approvedRules] };
+    const source = {
+      rules: { ...this.#rules, policy },
+      getUserGroups: (name: string) => this.getUserGroups(name),
+      user: (name: string) => this.user(name),
+    };
+    return new TargetDecisions(source, this.#mirror, now);
+  }
+
   /** Waits up to 2 s for a stored access request to take effect, so that callers can read their own writes. */
   async waitForRequest({ id, status }: AccessRequestRecord): Promise<void> {
     const deadline = performance.now() + PROPAGATION_TIMEOUT_MS;

@@ -10,7 +10,7 @@ import {
 } from '@xylem/base';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
-import type { Operation } from '@xylem/operations/operation';
+import type { Call, Operation } from '@xylem/operations/operation';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
 import { formatExpiry, isAdmin, requiresMfaToLogIn } from '@xylem/policy';
 import { DEFAULT_MAX_REMOVALS, measurePolicyShrinkage } from '@xylem/policy/review';
@@ -33,7 +33,7 @@ import { describeUnknownTarget } from './unknown-targets.ts';
 
 interface PolicyServices extends AccessFormServices {
   readonly apps: {
-    review(app: admin.PutAppRequest, actor: string, edit: admin.EditPolicyRequest): Promise<admin.EditPolicyResponse>;
+    review(app: admin.PutAppRequest, caller: Call, edit: admin.EditPolicyRequest): Promise<admin.EditPolicyResponse>;
   };
 }
 
@@ -81,7 +81,7 @@ export const POLICY_OPERATIONS: readonly Operation<PolicyServices>[] = [
       if (app === undefined) return editAccess(request, context, context.actor);
       if ((request.grant ?? request.grantOnRequest ?? request.revoke ?? request.role) !== undefined)
         throw new RegistryRequestError('invalid', 'set exactly one of grant, grantOnRequest, revoke, role and app');
-      return context.apps.review(app, context.actor, request);
+      return context.apps.review(app, context, request);
     },
   }),
   operation(AdminService.listPolicies, {

@@ -10,7 +10,7 @@ import {
   mayPublish,
   allowedPublishLocations,
 } from '@xylem/policy';
-import type { PolicyQuery, PublishLocation } from '@xylem/policy';
+import type { Policy, PolicyDecision, PolicyQuery, PublishLocation } from '@xylem/policy';
 import type { PublishResponse, PublishRequest } from '@xylem/api';
 import { isName, formatTarget, isUdp, parsePort, formatPort, parseTarget, suggest } from '@xylem/base';
 import type { Target } from '@xylem/base';
@@ -24,6 +24,7 @@ import {
 import { parseSources, withSources } from '../../accounts/users/publication-sources.ts';
 import type { PublicationRecord } from '../../store/records/user-record.ts';
 import type { ActivePolicy, UserPublication } from '../policy/active-policy.ts';
+import type { TargetDecisions } from '../policy/target-decisions.ts';
 import type { UserDirectory } from '../../accounts/users/user-directory.ts';
 import type { UserStore } from '../../accounts/users/users.ts';
 
@@ -131,6 +132,35 @@ export class PublicationService {
     return at;
   }
 
+  /**
+   * Returns who would own the caller's keys for an app, and where they are stored. Throws if the caller may not share it.
+   *
+   * @param draft A policy that is about to replace the active one.
+   */
+  checkSharing(
+    caller: string,
+    host: string,
+    draft?: Policy,
+  ): { readonly app: Target; readonly user: string; readonly at: string } {
+    const { activePolicy } = this.#deps;
+    const isLocal = caller.startsWith(ADMIN_PREFIX);
+    if (!isLocal && !activePolicy.isAdmin(caller))
+      throw new RegistryRequestError('denied', 'only an administrator can share an app; ask one for a link');
+    const app = (draft ?? activePolicy.rules.policy).apps?.get(host);
+    if (app === undefined)
+      throw notFoundError('invalid', `there is no app ${JSON.stringify(host)}`, suggest('see-apps'));
+    const decisions = draft === undefined ? activePolicy.decisions : activePolicy.previewDecisions(draft);
+    const user = isLocal ? this.#findKeyOwner(host, app, decisions) : caller;
+    const at = `${host}/${isName(user) && user.length <= 16 ? user : hash('sha256', user).slice(0, 17)}`;
+    if (at.length > MAX_PLACE_LENGTH)
+      throw new RegistryRequestError(
+        'invalid',
+        `cannot share ${host}, because its name is too long; use a host name of at most 82 characters`,
+      );
+    this.#assertAdmitsVisitors({ ...this.#buildQuery(user, app), app: host }, decisions);
+    return { app, user, at };
+  }
+
   /** @param keepsSources Whether a public entry takes the sources of the one that it replaces. */
   async #shareApp(
     caller: string,
@@ -139,22 +169,8 @@ export class PublicationService {
     key: NonNullable<PublicationRecord['keys']>[number],
     keepsSources: boolean,
   ): Promise<string> {
-    const { activePolicy } = this.#deps;
-    const { policy } = activePolicy.rules;
-    const isLocal = caller.startsWith(ADMIN_PREFIX);
-    if (!isLocal && !activePolicy.isAdmin(caller))
-      throw new RegistryRequestError('denied', 'only an administrator can share an app; ask one for a link');
-    const app = policy.apps?.get(host);
-    if (app === undefined)
-      throw notFoundError('invalid', `there is no app ${JSON.stringify(host)}`, suggest('see-apps'));
-    const [user, issuedAtMs] = isLocal ? [this.#findKeyOwner(host, app), Date.now()] : [caller, callerIssuedAtMs];
-    const at = `${host}/${isName(user) && user.length <= 16 ? user : hash('sha256', user).slice(0, 17)}`;
-    if (at.length > MAX_PLACE_LENGTH)
-      throw new RegistryRequestError(
-        'invalid',
-        `cannot share ${host}, because its name is too long; use a host name of at most 82 characters`,
-      );
-    this.#assertAdmitsVisitors({ ...this.#buildQuery(user, app), app: host });
+    const { app, user, at } = this.checkSharing(caller, host);
+    const issuedAtMs = user === caller ? callerIssuedAtMs : Date.now();
     const keys = this.listAppKeys(host).flatMap((one) => one.keys ?? []);
     const replaced = key.isPublic && keys.find(({ isPublic }) => isPublic);
     const taken = keys.flatMap((each) => (each !== replaced && each.expiresAtMs > Date.now() ? each.name : []));
@@ -172,17 +188,19 @@ export class PublicationService {
   }
 
   /** A key opens an app with its owner's access. The local administrator has none, so its keys need another owner. */
-  #findKeyOwner(host: string, app: Target): string {
+  #findKeyOwner(host: string, app: Target, decisions: TargetDecisions): string {
     const { activePolicy } = this.#deps;
     const owner = activePolicy.users
       .flatMap(({ name, disabled }) => (!disabled && activePolicy.isAdmin(name) ? name : []))
       .sort()
-      .find((name) => activePolicy.decisions.decide({ ...this.#buildQuery(name, app), app: host }).allowed);
+      .find((name) => decisions.decide({ ...this.#buildQuery(name, app), app: host }).allowed);
     if (owner !== undefined) return owner;
     throw new RegistryRequestError(
       'denied',
       `a key belongs to an administrator who may open ${host}, and there is none`,
-      suggest('edit-app', `${host} --open-to ADMINISTRATOR`),
+      activePolicy.rules.policy.apps?.has(host) === true
+        ? suggest('edit-app', `${host} --open-to ADMINISTRATOR`)
+        : 'add the app with --open-to ADMINISTRATOR',
     );
   }
 
@@ -302,8 +320,8 @@ export class PublicationService {
     );
   }
 
-  #assertAdmitsVisitors(question: PolicyQuery): ReturnType<ActivePolicy['decisions']['decide']> {
-    const decision = this.#deps.activePolicy.decisions.decide(question);
+  #assertAdmitsVisitors(question: PolicyQuery, decisions = this.#deps.activePolicy.decisions): PolicyDecision {
+    const decision = decisions.decide(question);
     if (!decision.allowed) throw new RegistryRequestError('denied', formatDenial(decision, question));
     if (question.isDatabase === true) {
       const cause = 'it is a database, to which each user logs in as themselves; use xylem db connect';

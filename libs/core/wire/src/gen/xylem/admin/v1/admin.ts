@@ -1052,6 +1052,8 @@ export interface PutAppRequest {
   isUpdate: boolean;
   /** Users and groups for whom a rule of the app's own allows this app and nothing else. */
   openTo: string[];
+  /** If true, the change is refused unless the policy would then let the caller share the app, or make it public. */
+  mustBeShareable?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -10547,6 +10549,7 @@ function createBasePutAppRequest(): PutAppRequest {
     disallow: [],
     isUpdate: false,
     openTo: [],
+    mustBeShareable: undefined,
     _unknownFields: {},
   };
 }
@@ -10573,6 +10576,9 @@ export const PutAppRequest: MessageFns<PutAppRequest> = {
     }
     for (const v of message.openTo) {
       writer.uint32(58).string(v!);
+    }
+    if (message.mustBeShareable !== undefined) {
+      writer.uint32(64).bool(message.mustBeShareable);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -10654,6 +10660,14 @@ export const PutAppRequest: MessageFns<PutAppRequest> = {
             message.openTo.push(reader.string());
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.mustBeShareable = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10686,6 +10700,7 @@ export const PutAppRequest: MessageFns<PutAppRequest> = {
     message.disallow = object.disallow?.map((e) => e) || [];
     message.isUpdate = object.isUpdate ?? false;
     message.openTo = object.openTo?.map((e) => e) || [];
+    message.mustBeShareable = object.mustBeShareable ?? undefined;
     return message;
   },
 };
