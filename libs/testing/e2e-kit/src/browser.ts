@@ -5,6 +5,14 @@ import { formatTrustFlag } from './trusted-certificate.ts';
 /** Path of Debian's Chromium. */
 export const CHROMIUM = '/usr/bin/chromium';
 
+/**
+ * Keeps the main frame when a page reloads. By default, Chromium replaces it, and version 156 can crash when it then
+ * turns off Playwright's focus emulation in a tab that is in the background. This flag overrides the one that Playwright
+ * passes, so it repeats Playwright's two features.
+ */
+const KEEP_MAIN_FRAME =
+  '--enable-features=RenderDocument:level/subframe,CDPScreenshotNewSurface,SkipListAccountsWithoutGaiaCookies';
+
 /** Launches a headless browser that trusts `writeTrustedCertificate`. As root, Chromium can start only without its sandbox. */
 export async function openBrowser(
   args: readonly string[] = [],
@@ -12,5 +20,6 @@ export async function openBrowser(
   options: LaunchOptions = {},
 ): Promise<Browser> {
   const chromiumSandbox = process.getuid?.() !== 0;
-  return chromium.launch({ executablePath, chromiumSandbox, args: [await formatTrustFlag(), ...args], ...options });
+  const flags = [await formatTrustFlag(), KEEP_MAIN_FRAME, ...args];
+  return chromium.launch({ executablePath, chromiumSandbox, args: flags, ...options });
 }
