@@ -145,7 +145,37 @@ export interface AttachResponse {
     | //
     /** Sent only to the agents of a leaf cluster that has site proxies. Older agents ignore it. */
     { $case: "siteProxies"; value: SiteProxies }
+    | //
+    /** Sent only to the agent of a share, at most ten times a second. */
+    { $case: "requestLog"; value: RequestLog }
     | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The requests for a share that the root proxy has answered since its last message, including those that it refused. */
+export interface RequestLog {
+  /** Oldest first. */
+  requests: LoggedRequest[];
+  /** How many more requests were left out, because the queue was full. */
+  dropped: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Its strings come from visitors, so a terminal must treat them as text. */
+export interface LoggedRequest {
+  /** Empty if the visitor has not signed in. */
+  user: string;
+  /** How the visitor was admitted: `sign-in`, `key` or `public`. Empty if the request was answered without that. */
+  admittedBy: string;
+  method: string;
+  /** Without the query, which may hold a secret. */
+  path: string;
+  /** 0 if the visitor left before the response. */
+  status: number;
+  /** The time until the response's headers were sent. */
+  durationMs: number;
+  /** Why the root proxy answered by itself, such as `refused` if nothing listens on the port. Empty otherwise. */
+  cause: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1677,6 +1707,9 @@ export const AttachResponse: MessageFns<AttachResponse> = {
       case "siteProxies":
         SiteProxies.encode(message.kind.value, writer.uint32(418).fork()).join();
         break;
+      case "requestLog":
+        RequestLog.encode(message.kind.value, writer.uint32(426).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1838,6 +1871,14 @@ export const AttachResponse: MessageFns<AttachResponse> = {
             message.kind = { $case: "siteProxies", value: SiteProxies.decode(reader, reader.uint32()) };
             continue;
           }
+          case 53: {
+            if (tag !== 426) {
+              break;
+            }
+
+            message.kind = { $case: "requestLog", value: RequestLog.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1966,7 +2007,239 @@ export const AttachResponse: MessageFns<AttachResponse> = {
         }
         break;
       }
+      case "requestLog": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "requestLog", value: RequestLog.fromPartial(object.kind.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBaseRequestLog(): RequestLog {
+  return { requests: [], dropped: 0, _unknownFields: {} };
+}
+
+export const RequestLog: MessageFns<RequestLog> = {
+  encode(message: RequestLog, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.requests) {
+      LoggedRequest.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.dropped !== 0) {
+      writer.uint32(16).uint32(message.dropped);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RequestLog {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRequestLog();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.requests.push(LoggedRequest.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.dropped = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RequestLog>, I>>(base?: I): RequestLog {
+    return RequestLog.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RequestLog>, I>>(object: I): RequestLog {
+    const message = createBaseRequestLog();
+    message.requests = object.requests?.map((e) => LoggedRequest.fromPartial(e)) || [];
+    message.dropped = object.dropped ?? 0;
+    return message;
+  },
+};
+
+function createBaseLoggedRequest(): LoggedRequest {
+  return { user: "", admittedBy: "", method: "", path: "", status: 0, durationMs: 0, cause: "", _unknownFields: {} };
+}
+
+export const LoggedRequest: MessageFns<LoggedRequest> = {
+  encode(message: LoggedRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.user !== "") {
+      writer.uint32(10).string(message.user);
+    }
+    if (message.admittedBy !== "") {
+      writer.uint32(18).string(message.admittedBy);
+    }
+    if (message.method !== "") {
+      writer.uint32(26).string(message.method);
+    }
+    if (message.path !== "") {
+      writer.uint32(34).string(message.path);
+    }
+    if (message.status !== 0) {
+      writer.uint32(40).uint32(message.status);
+    }
+    if (message.durationMs !== 0) {
+      writer.uint32(48).uint32(message.durationMs);
+    }
+    if (message.cause !== "") {
+      writer.uint32(58).string(message.cause);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LoggedRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLoggedRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.admittedBy = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.method = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.path = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.status = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.durationMs = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.cause = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<LoggedRequest>, I>>(base?: I): LoggedRequest {
+    return LoggedRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<LoggedRequest>, I>>(object: I): LoggedRequest {
+    const message = createBaseLoggedRequest();
+    message.user = object.user ?? "";
+    message.admittedBy = object.admittedBy ?? "";
+    message.method = object.method ?? "";
+    message.path = object.path ?? "";
+    message.status = object.status ?? 0;
+    message.durationMs = object.durationMs ?? 0;
+    message.cause = object.cause ?? "";
     return message;
   },
 };
