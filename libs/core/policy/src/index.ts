@@ -33,6 +33,8 @@ export {
   toAppHost,
 } from './rules/apps.ts';
 export type { PolicyKey, RuleKey } from './file/schema.ts';
+export { decodeAppKey, encodeAppKey, isWildcard, resolveAppKey, toWildcard } from './rules/wildcards.ts';
+export type { FoundApp } from './rules/wildcards.ts';
 export { findApproverWarnings } from './file/warnings.ts';
 export type { KnownNames } from './file/warnings.ts';
 export { resolveRequest } from './rules/approvals.ts';

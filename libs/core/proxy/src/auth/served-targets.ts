@@ -1,6 +1,13 @@
 import { BoundedMap } from '@xylem/base/bounded-map';
-import { findSharedAppHost, decodeAppsWithOptions, indexIdentityHeaders, listRuleApps } from '@xylem/policy';
-import type { Policy, WebApp } from '@xylem/policy';
+import {
+  findSharedAppHost,
+  decodeAppsWithOptions,
+  indexIdentityHeaders,
+  isWildcard,
+  listRuleApps,
+  resolveAppKey,
+} from '@xylem/policy';
+import type { FoundApp, Policy, WebApp } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { DialAccessRequest } from './dial-access-request.ts';
 
@@ -33,6 +40,7 @@ export class ServedTargets {
   #published: ReadonlyMap<string, PublishedDial> = new Map();
   #byHost: ReadonlyMap<string, readonly PublishedDial[]> = new Map();
   #apps: ReadonlyMap<string, WebApp> = new Map();
+  #unreadableApps: ReadonlySet<string> = new Set();
   readonly #pastApps = new BoundedMap<string, true>(MAX_PAST_APPS);
   #appsWithRules: ReadonlySet<string> = new Set();
   readonly #mayPublish: (dial: PublishedDial) => boolean;
@@ -55,6 +63,7 @@ export class ServedTargets {
     );
     for (const host of before.keys()) if (!this.#apps.has(host)) this.#pastApps.set(host, true);
     this.#appsWithRules = new Set(policy.rules.flatMap(listRuleApps).map(({ host }) => host));
+    this.#unreadableApps = new Set(unreadable);
     return unreadable;
   }
 
@@ -79,13 +88,21 @@ export class ServedTargets {
     this.#byHost = Map.groupBy(allowed, ({ at }) => findSharedAppHost(at) ?? at);
   }
 
+  /** The apps by their keys, which include wildcards. Use `findApp` for a host name that a client has sent. */
   get apps(): ReadonlyMap<string, WebApp> {
     return this.#apps;
   }
 
+  /** Returns the app that serves a normalized host name. A wildcard never stands in for an app that cannot be read. */
+  findApp(host: string): FoundApp | undefined {
+    const key = isWildcard(host) || this.#unreadableApps.has(host) ? undefined : resolveAppKey(this.#apps, host);
+    const app = this.#apps.get(key ?? '');
+    return key === undefined || app === undefined ? undefined : { key, host, app };
+  }
+
   /** Whether an app with this host name was removed while this process ran. */
   hadApp(host: string): boolean {
-    return this.#pastApps.get(host) === true;
+    return resolveAppKey({ has: (key) => this.#pastApps.get(key) === true }, host) !== undefined;
   }
 
   /** Whether the policy treats an app differently from the rest of its port. */
