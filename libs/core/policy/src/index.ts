@@ -112,6 +112,16 @@ export {
 } from './rules/requests.ts';
 export type { PolicyUser } from './rules/requests.ts';
 export { findLeafRules, slicePolicyForLeaf, mergeGroupMembers } from './rules/rule-index.ts';
+export { decodeShares, encodeShare } from './file/sharing.ts';
+export {
+  findShareDomain,
+  isShareSite,
+  listShareWays,
+  SHARE_NODE,
+  SHARE_RULE,
+  SHARE_SITE_PREFIX,
+  toShareKeyLocation,
+} from './rules/shares.ts';
 export { listPortBoundLogins } from './rules/ssh-ports.ts';
 export type { ReportedPorts } from './rules/ssh-ports.ts';
 export { listSubjectUses } from './rules/subject-roles.ts';
@@ -125,6 +135,9 @@ export type {
   RecordedChannel,
   RequestableRule,
   Rule,
+  Share,
+  SharingEntry,
+  SharingWay,
   Subject,
   TargetPattern,
   WebApp,

@@ -312,6 +312,7 @@ function matchesRequest(identity: Identity, as: JoinIdentity): boolean {
     case 'registry':
     case 'user':
     case 'delegate':
+    case 'share':
       return false;
   }
 }

@@ -243,6 +243,7 @@ function joinAs(identity: Identity): JoinIdentity {
     case 'registry':
     case 'user':
     case 'delegate':
+    case 'share':
       throw new Error(`assertion failed: a ${identity.kind} cannot join with a token`);
   }
 }

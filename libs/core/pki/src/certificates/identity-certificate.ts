@@ -90,6 +90,7 @@ function dnsNames(identity: Identity, domain: string): readonly string[] {
     case 'agent':
     case 'user':
     case 'delegate':
+    case 'share':
       return [];
   }
 }

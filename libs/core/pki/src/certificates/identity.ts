@@ -9,10 +9,15 @@ export type Identity =
   | { readonly kind: 'registry'; readonly registry: string }
   | { readonly kind: 'user'; readonly user: string; readonly delegation?: undefined }
   /** A delegated login. Its certificate has the parent login's issue time, so revoking the parent also revokes it. */
-  | { readonly kind: 'delegate'; readonly user: string; readonly delegation: Delegation };
+  | { readonly kind: 'delegate'; readonly user: string; readonly delegation: Delegation }
+  /**
+   * The agent inside `xylem share`. It is no login, and can only carry its own site's connections. Like a delegated
+   * login, it has the login's issue time.
+   */
+  | { readonly kind: 'share'; readonly user: string; readonly leaf: string; readonly agent: string };
 
 /** A user's own login or a delegated login. Code that accepts this type must enforce the scope in `delegation`. */
-export type LoginIdentity = Extract<Identity, { readonly user: string }>;
+export type LoginIdentity = Extract<Identity, { readonly kind: 'user' | 'delegate' }>;
 
 export function isLogin(identity: Identity | IdentityProblem): identity is LoginIdentity {
   return identity.kind === 'user' || identity.kind === 'delegate';
@@ -67,6 +72,8 @@ function parsePath(path: string): Identity | undefined {
     const delegation = decodeDelegation(infix ?? '');
     return delegation && { kind, user: first, delegation };
   }
+  if (parts.length === 4 && kind === 'share' && isUserName(first) && infix !== undefined && last !== undefined)
+    return isName(infix) && isName(last) ? { kind, user: first, leaf: infix, agent: last } : undefined;
   if (parts.length !== 4 || kind !== 'leaf' || infix !== 'agent' || last === undefined) return undefined;
   return isName(first) && isName(last) ? { kind: 'agent', leaf: first, agent: last } : undefined;
 }
@@ -85,16 +92,19 @@ export function identityUri(identity: Identity, domain: string): string {
       return `spiffe://${domain}/registry/${validateName('registry', identity.registry)}`;
     case 'user':
     case 'delegate':
+    case 'share':
       if (!isUserName(identity.user)) {
         throw new RangeError(`user ${quoteAscii(identity.user, MAX_QUOTED)} is not a valid name: ${USER_NAME_RULE}`);
       }
+      if (identity.kind === 'share')
+        return `spiffe://${domain}/share/${identity.user}/${validateName('leaf', identity.leaf)}/${validateName('agent', identity.agent)}`;
       return `spiffe://${domain}/${identity.kind}/${identity.user}${identity.delegation ? `/${encodeDelegation(identity.delegation)}` : ''}`;
   }
 }
 
-/** Names the holder of a certificate in the audit log, such as `user/alice`. A delegated login acts as its user. */
+/** Names the holder of a certificate in the audit log, such as `user/alice`. A delegated login or a share acts as its user. */
 export function formatActor(identity: Identity | IdentityProblem, domain: string): string {
-  if (isLogin(identity)) return `user/${identity.user}`;
+  if (isLogin(identity) || identity.kind === 'share') return `user/${identity.user}`;
   return identity.kind === 'problem' ? 'anonymous' : identityUri(identity, domain).slice(`spiffe://${domain}/`.length);
 }
 
@@ -111,6 +121,8 @@ export function describeIdentity(identity: Identity): string {
       return `user ${identity.user}`;
     case 'delegate':
       return `the delegated login ${identity.delegation.name} of ${identity.user}`;
+    case 'share':
+      return `a share of ${identity.user}`;
   }
 }
 

@@ -17,6 +17,7 @@ import { formatAppTarget, formatPublishLocation, formatSubject, formatTargetPatt
 import { isPostQuantumRecipient } from './recordings.ts';
 import { formatRuleLabels } from './rule-labels.ts';
 import { policySchema, ruleSchema } from './schema.ts';
+import { decodeShares, encodeShare, encodeSharingEntry } from './sharing.ts';
 import { formatTemporaryKeys } from './temporary.ts';
 import { listRuleApps, toNamedApp, withUpstreams } from '../rules/apps.ts';
 
@@ -35,6 +36,14 @@ const distributedExtras = z.object({
   webdav: z.literal(true).optional(),
   missingKeyStatus: z.enum(['400', '401']).optional(),
 });
+const distributedShare = z.object({
+  host: z.string(),
+  target: z.object({ leaf: z.string(), node: z.string(), port: z.int() }),
+  user: z.string(),
+  audience: texts,
+  keyHash: z.string().optional(),
+  isPublic: z.boolean(),
+});
 const distributedPolicy = z.object({
   admins: texts,
   auditors: texts.optional(),
@@ -44,6 +53,9 @@ const distributedPolicy = z.object({
     .array(z.object({ node: z.string(), port: z.int(), serverName: z.string().optional() }))
     .optional(),
   cutOpenConnections: z.boolean(),
+  sharing: z.array(z.unknown()).optional(),
+  /** Only in the leaf policy of a share's site. */
+  shares: z.array(distributedShare).optional(),
   groups: z.array(z.tuple([z.string(), texts])),
   userLogins: z.array(z.tuple([z.string(), texts])).optional(),
   recordings: z.object({ recipients: texts }).optional(),
@@ -82,6 +94,8 @@ export function encodeDistributedPolicy({
   userLogins,
   recordingRecipients: recipients,
   rules,
+  sharing,
+  shares,
 }: Policy): string {
   const channels = new Map(rules.flatMap((rule) => (rule.channels ? [[rule.name, rule.channels] as const] : [])));
   const parameters = rules.flatMap((rule) => (rule.parameters === true ? rule.name : []));
@@ -110,6 +124,8 @@ export function encodeDistributedPolicy({
     appExtras: appExtras.length === 0 ? undefined : appExtras,
     checkedUpstreams,
     cutOpenConnections,
+    sharing: sharing?.map(encodeSharingEntry),
+    shares: shares && [...shares.values()].map(encodeShare),
     groups: [...groups].map(([group, members]) => [group, members.map(escapeUserName)]),
     userLogins: userLogins && [...userLogins],
     recordings: isPostQuantum ? undefined : recipients && { recipients },
@@ -179,6 +195,7 @@ export function decodeDistributedPolicy(text: string, capabilities = CAPABILITIE
   const recordRules = Map.groupBy(postQuantum?.rules ?? [], (rule) => rule['name']);
   const document = { admins, auditors, groups, apps, recordings, cutOpenConnections: String(cutOpenConnections) };
   const frame = policySchema.safeParse(document).data;
+  const sharing = data.sharing && policySchema.safeParse({ sharing: data.sharing }).data?.sharing;
   const upstreams = new Map(data.upstreams);
   // The rules are parsed separately, because the rules for approved requests can push their number above the limit for
   // a document.
@@ -207,6 +224,9 @@ export function decodeDistributedPolicy(text: string, capabilities = CAPABILITIE
     ...frame,
     rules: rules.map(withSeparateKeys),
     ...(userLogins && { userLogins: new Map(userLogins) }),
+    // Registries decide who may share, so an entry that this release cannot read does not invalidate the policy.
+    ...(sharing && { sharing }),
+    ...(data.shares && { shares: decodeShares(data.shares) }),
     ...(data.appExtras && { appExtras: new Map(data.appExtras) }),
     ...(data.checkedUpstreams && { checkedUpstreams: data.checkedUpstreams }),
   };

@@ -1,7 +1,8 @@
 import { isRecord, parseDuration, quoteAscii } from '@xylem/base';
 import { KUBERNETES_NODE, KUBERNETES_PORT } from '../rules/kubernetes.ts';
 import { SSH_PORT } from '../rules/ports.ts';
-import type { Policy, Rule } from '../rules/types.ts';
+import { SHARING_WAYS } from '../rules/types.ts';
+import type { Policy, Rule, SharingEntry } from '../rules/types.ts';
 import * as z from 'zod';
 import { APP_KEYS, appSchema } from './apps.ts';
 import { MAX_DATABASE_ROLES, parseDatabasePattern, parseDatabaseRole } from './databases.ts';
@@ -28,6 +29,7 @@ import {
   parseRecordingRecipient,
 } from './recordings.ts';
 import { ruleLabelsSchema } from './rule-labels.ts';
+import { parseShareDomain } from './sharing.ts';
 import { REQUESTABLE_KEYS, parseApprover, parseMaxDuration, parseUntil } from './temporary.ts';
 import { toNamedApp, withApps } from '../rules/apps.ts';
 
@@ -225,6 +227,18 @@ export function toRecordedTarget({ node, ports }: Rule['targets'][number]): Rule
   return { node, ports: ports ?? [node === KUBERNETES_NODE ? KUBERNETES_PORT : SSH_PORT] };
 }
 
+const sharingEntrySchema = z
+  .strictObject({
+    allow: names(parseRuleSubject),
+    domain: parsed(parseShareDomain),
+    ways: z.array(z.enum(SHARING_WAYS)).max(SHARING_WAYS.length).default(['users']),
+  })
+  .transform(({ allow, domain, ways }): SharingEntry => ({
+    subjects: allow.filter((subject) => subject !== undefined),
+    domain,
+    ways,
+  }));
+
 /** Merges groups whose names are equal after normalization, such as composed and decomposed Unicode forms. */
 function mergeGroups(entries: readonly (readonly [string, readonly string[]])[]): Policy['groups'] {
   const groups = new Map<string, readonly string[]>();
@@ -247,6 +261,7 @@ export const policySchema = z
       .array(z.tuple([parsed(parseHostName), appSchema]))
       .max(POLICY_LIMITS.apps)
       .optional(),
+    sharing: z.array(sharingEntrySchema).max(POLICY_LIMITS.names).optional(),
     recordings: z
       .strictObject({ recipients: z.array(parsed(parseRecordingRecipient)).min(1).max(MAX_RECORDING_RECIPIENTS) })
       .refine(({ recipients }) => new Set(recipients.map(isPostQuantumRecipient)).size <= 1, {
@@ -255,25 +270,39 @@ export const policySchema = z
       .optional(),
     cutOpenConnections: flag.optional(),
   })
-  .transform(({ groups, admins, auditors, requireMfa, rules, apps, recordings, cutOpenConnections }): Policy => ({
-    groups: mergeGroups(groups ?? []),
-    admins: admins ?? [],
-    ...(auditors && { auditors }),
-    ...(requireMfa && { requireMfa: requireMfa.filter((subject) => subject !== undefined) }),
-    // A rule that named only `anonymous` matches no users. Readers of the distributed form reject a rule without subjects.
-    rules: (rules ?? []).filter(({ subjects }) => subjects.length > 0),
-    ...(apps === undefined ? {} : { apps: new Map(apps) }),
-    ...(recordings && { recordingRecipients: recordings.recipients }),
-    cutOpenConnections: cutOpenConnections ?? true,
-  }));
+  .transform(
+    ({ groups, admins, auditors, requireMfa, rules, apps, sharing, recordings, cutOpenConnections }): Policy => ({
+      groups: mergeGroups(groups ?? []),
+      admins: admins ?? [],
+      ...(auditors && { auditors }),
+      ...(requireMfa && { requireMfa: requireMfa.filter((subject) => subject !== undefined) }),
+      // A rule that named only `anonymous` matches no users. Readers of the distributed form reject a rule without subjects.
+      rules: (rules ?? []).filter(({ subjects }) => subjects.length > 0),
+      ...(apps === undefined ? {} : { apps: new Map(apps) }),
+      ...(sharing && { sharing: sharing.filter(({ subjects }) => subjects.length > 0) }),
+      ...(recordings && { recordingRecipients: recordings.recipients }),
+      cutOpenConnections: cutOpenConnections ?? true,
+    }),
+  );
 
 /** The keys of a policy document and of its rules, as they are written. */
 export type PolicyKey = keyof z.input<typeof policySchema>;
 export type RuleKey = keyof z.input<typeof ruleSchema>;
 
-const KEYS = ['groups', 'admins', 'auditors', 'rules', 'apps', 'recordings', 'cutOpenConnections', 'requireMfa'];
+const KEYS = [
+  'groups',
+  'admins',
+  'auditors',
+  'rules',
+  'apps',
+  'sharing',
+  'recordings',
+  'cutOpenConnections',
+  'requireMfa',
+];
 const SECTION_KEYS = new Map<unknown, readonly string[]>([
   ['apps', APP_KEYS],
+  ['sharing', Object.keys(sharingEntrySchema.in.shape)],
   ['recordings', ['recipients']],
 ]);
 const RULE_KEYS = Object.keys(ruleSchema.in.shape).filter((key) => key !== 'leaves');

@@ -22,6 +22,7 @@ import {
 } from './explain.ts';
 import { findRequestableRules } from './requests.ts';
 import { findCandidateRules } from './rule-index.ts';
+import { toShareKeyLocation } from './shares.ts';
 import type {
   MfaRequirement,
   PolicyDecision,
@@ -324,12 +325,18 @@ function firstByName(found: Rule | undefined, rule: Rule): Rule {
 /**
  * Whether the user may publish the target at a port or host name of the root cluster. A rule that allows the dial must
  * list that location. Targets that require recording, sealing or a second factor, and the host names of apps, cannot be
- * published. However, an administrator who may open an app can create keys that share it.
+ * published. However, an administrator who may open an app can create keys that share it, and a share's key or public
+ * entry dials on behalf of its owner.
  *
  * @param apps All apps. It is a parameter because root proxies receive some apps separately from the policy.
  */
 export function mayPublish(policy: Policy, query: PolicyQuery, at: number | string, apps = policy.apps): boolean {
   const appHost = findSharedAppHost(String(at));
+  const share = policy.shares?.get(query.leaf);
+  if (share !== undefined) {
+    const isOpened = share.user === query.user && (share.isPublic || share.keyHash !== undefined);
+    return isOpened && at === toShareKeyLocation(share) && admitsVisitors(policy, { ...query, app: share.host });
+  }
   if (appHost !== undefined) {
     const app = apps?.get(appHost);
     const isUpstream = app !== undefined && formatTarget(app) === formatTarget(query);

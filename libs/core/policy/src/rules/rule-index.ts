@@ -1,5 +1,6 @@
 import { LabelRuleResolver } from './label-rules.ts';
 import { matchesPattern } from './pattern.ts';
+import { isShareSite, selectRestrictions, toShareRule } from './shares.ts';
 import type { Policy, Rule, Subject } from './types.ts';
 
 /** A policy's rules indexed by leaf cluster and by subject, and its groups indexed by user. */
@@ -53,6 +54,7 @@ export function subjectKey(subject: Subject): string {
  * @param keys The `subjectKey` of every subject that matches the user.
  */
 export function findCandidateRules(policy: Policy, keys: readonly string[], leaf: string): readonly Rule[] {
+  if (isShareSite(leaf)) return findLeafRules(policy, leaf);
   const { byLeaf, anyLeaf, bySubject, labelRules } = getRuleIndex(policy);
   const there = byLeaf.get(leaf) ?? NONE;
   const theirs = keys.map((key) => bySubject.get(key) ?? NONE);
@@ -62,15 +64,18 @@ export function findCandidateRules(policy: Policy, keys: readonly string[], leaf
   return [...theirs.flat().filter(({ labels }) => labels === undefined), ...labelled];
 }
 
-/** Returns the rules that match a leaf cluster, in policy order. */
+/** Returns the rules that match a leaf cluster, in policy order. At a share's site, only the share's rule allows. */
 export function findLeafRules(policy: Policy, leaf: string): readonly Rule[] {
   const { byLeaf, anyLeaf, positions, labelRules } = getRuleIndex(policy);
   const matching = [...anyLeaf, ...labelRules.resolve(policy, leaf)].filter(({ leaves }) =>
     leaves.some((pattern) => matchesPattern(pattern, leaf)),
   );
-  return [...(byLeaf.get(leaf) ?? NONE), ...matching].sort(
+  const rules = [...(byLeaf.get(leaf) ?? NONE), ...matching].sort(
     (a, b) => (positions.get(a.name) ?? 0) - (positions.get(b.name) ?? 0),
   );
+  if (!isShareSite(leaf)) return rules;
+  const share = policy.shares?.get(leaf);
+  return [...selectRestrictions(rules), ...(share ? [toShareRule(share)] : [])];
 }
 
 function makeIndex({ groups, rules }: Policy): RuleIndex {
@@ -110,7 +115,9 @@ export function slicePolicyForLeaf(policy: Policy, leaf: string): Policy {
   for (const rule of rules) for (const subject of rule.subjects) if (subject.kind === 'group') named.add(subject.group);
   const groups = new Map([...policy.groups].filter(([group]) => named.has(group)));
   const { cutOpenConnections, recordingRecipients } = policy;
-  return { groups, admins: [], rules, cutOpenConnections, ...(recordingRecipients && { recordingRecipients }) };
+  const slice = { groups, admins: [], rules, cutOpenConnections, ...(recordingRecipients && { recordingRecipients }) };
+  const share = policy.shares?.get(leaf);
+  return share ? { ...slice, rules: selectRestrictions(rules), shares: new Map([[leaf, share]]) } : slice;
 }
 
 /**

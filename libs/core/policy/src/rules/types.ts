@@ -155,6 +155,29 @@ export interface CheckedUpstream extends Pick<Target, 'node' | 'port'> {
   readonly serverName?: string | undefined;
 }
 
+/** The ways in which a share can admit others: users after a sign-in, clients with a key, or anyone. */
+export const SHARING_WAYS = ['users', 'key', 'public'] as const;
+export type SharingWay = (typeof SHARING_WAYS)[number];
+
+/** An entry of `sharing`: who may share a local port, under which domain, and in which ways. */
+export interface SharingEntry {
+  readonly subjects: readonly Subject[];
+  readonly domain: string;
+  readonly ways: readonly SharingWay[];
+}
+
+/** A running `xylem share`. Its target is the only port of a site that exists for this share alone. */
+export interface Share extends Target {
+  readonly host: string;
+  /** The owner. */
+  readonly user: string;
+  /** Who may open the share after a sign-in, besides the owner. */
+  readonly audience: readonly Subject[];
+  /** SHA-256 of the key that admits clients without a sign-in, in lower-case hex. */
+  readonly keyHash?: string | undefined;
+  readonly isPublic: boolean;
+}
+
 /** The access policy, which defines who may connect to what. Anything that no rule allows is denied. */
 export interface Policy {
   /** Members by group. Groups from the user's login are added to these. */
@@ -168,6 +191,13 @@ export interface Policy {
   readonly rules: readonly Rule[];
   /** Web applications by public host name. The rules control access to them. */
   readonly apps?: ReadonlyMap<string, WebApp>;
+  /** Who may share local ports. */
+  readonly sharing?: readonly SharingEntry[];
+  /**
+   * The running shares by site. They are not part of the policy document. A share's leaf policy has only that share, and
+   * other leaf policies have none.
+   */
+  readonly shares?: ReadonlyMap<string, Share> | undefined;
   /** Set only in a distributed policy, whose `apps` lack these settings. */
   readonly appExtras?: ReadonlyMap<string, AppExtras>;
   /** The upstreams of a leaf cluster's apps, which its agents check. Only leaf policies include them. */

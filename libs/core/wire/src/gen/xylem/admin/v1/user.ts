@@ -648,6 +648,95 @@ export interface RevokePublicationKeyResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** A local port that has an HTTPS address for as long as `xylem share` runs. */
+export interface Share {
+  host: string;
+  url: string;
+  /** The owner. */
+  user: string;
+  /** The port on the owner's machine. */
+  port: number;
+  /** Who may open it after a sign-in, besides the owner: `user:NAME`, `group:NAME` or `everyone`. */
+  audience: string[];
+  hasKey: boolean;
+  isPublic: boolean;
+  /** Unix time. */
+  startedAtMs: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface StartShareRequest {
+  port: number;
+  /** The first part of the host name. Defaults to the port. */
+  name: string;
+  /** Selects among the domains that the policy's `sharing` gives the caller. Defaults to the first that fits. */
+  domain: string;
+  /** As in Share. */
+  audience: string[];
+  /** Admits clients that present the key with this SHA-256, in lower-case hex. */
+  keyHash?:
+    | string
+    | undefined;
+  /** Admits anyone. */
+  isPublic: boolean;
+  /** A certificate signing request for the share's ECDSA P-256 key, in PEM format. If empty, no certificate is issued. */
+  request: string;
+  /** 16 to 64 random letters, digits, hyphens or underscores that identify one run of the command. */
+  runId: string;
+  /** Set once a call of this run has succeeded. Only a first call replaces the caller's other run with this host name. */
+  isRepeat: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface StartShareResponse {
+  share?:
+    | Share
+    | undefined;
+  /** The names under which the share's agent attaches and offers its port. They stay the same during a run. */
+  leaf: string;
+  agent: string;
+  node: string;
+  /** In PEM format. It expires with the caller's login. Empty if `request` was empty. */
+  certificate: string;
+  /** The trusted root CAs, in PEM format. */
+  trust: string;
+  /** How long the share lasts without another call. Repeat the call after a third of this time. */
+  leaseMs: number;
+  /** What the user should know, such as that browsers do not trust the host name's certificate. */
+  warnings: string[];
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ListSharesRequest {
+  /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns the whole list in one response. */
+  pageSize: number;
+  /** The previous page's token for the next page; empty for the first page. */
+  pageToken: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ListSharesResponse {
+  shares: Share[];
+  /** Empty on the last page. */
+  nextPageToken: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface EndShareRequest {
+  host: string;
+  /** If set, only this run is ended, and it is no error if it has ended already. */
+  runId: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface EndShareResponse {
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 function createBaseAccount(): Account {
   return {
     user: "",
@@ -6854,6 +6943,851 @@ export const RevokePublicationKeyResponse: MessageFns<RevokePublicationKeyRespon
   },
 };
 
+function createBaseShare(): Share {
+  return {
+    host: "",
+    url: "",
+    user: "",
+    port: 0,
+    audience: [],
+    hasKey: false,
+    isPublic: false,
+    startedAtMs: 0,
+    _unknownFields: {},
+  };
+}
+
+export const Share: MessageFns<Share> = {
+  encode(message: Share, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.host !== "") {
+      writer.uint32(10).string(message.host);
+    }
+    if (message.url !== "") {
+      writer.uint32(18).string(message.url);
+    }
+    if (message.user !== "") {
+      writer.uint32(26).string(message.user);
+    }
+    if (message.port !== 0) {
+      writer.uint32(32).uint32(message.port);
+    }
+    for (const v of message.audience) {
+      writer.uint32(42).string(v!);
+    }
+    if (message.hasKey !== false) {
+      writer.uint32(48).bool(message.hasKey);
+    }
+    if (message.isPublic !== false) {
+      writer.uint32(56).bool(message.isPublic);
+    }
+    if (message.startedAtMs !== 0) {
+      writer.uint32(65).double(message.startedAtMs);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Share {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseShare();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.host = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.url = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.port = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.audience.push(reader.string());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.hasKey = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.isPublic = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 65) {
+              break;
+            }
+
+            message.startedAtMs = reader.double();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Share>, I>>(base?: I): Share {
+    return Share.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Share>, I>>(object: I): Share {
+    const message = createBaseShare();
+    message.host = object.host ?? "";
+    message.url = object.url ?? "";
+    message.user = object.user ?? "";
+    message.port = object.port ?? 0;
+    message.audience = object.audience?.map((e) => e) || [];
+    message.hasKey = object.hasKey ?? false;
+    message.isPublic = object.isPublic ?? false;
+    message.startedAtMs = object.startedAtMs ?? 0;
+    return message;
+  },
+};
+
+function createBaseStartShareRequest(): StartShareRequest {
+  return {
+    port: 0,
+    name: "",
+    domain: "",
+    audience: [],
+    keyHash: undefined,
+    isPublic: false,
+    request: "",
+    runId: "",
+    isRepeat: false,
+    _unknownFields: {},
+  };
+}
+
+export const StartShareRequest: MessageFns<StartShareRequest> = {
+  encode(message: StartShareRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.port !== 0) {
+      writer.uint32(8).uint32(message.port);
+    }
+    if (message.name !== "") {
+      writer.uint32(18).string(message.name);
+    }
+    if (message.domain !== "") {
+      writer.uint32(26).string(message.domain);
+    }
+    for (const v of message.audience) {
+      writer.uint32(34).string(v!);
+    }
+    if (message.keyHash !== undefined) {
+      writer.uint32(42).string(message.keyHash);
+    }
+    if (message.isPublic !== false) {
+      writer.uint32(48).bool(message.isPublic);
+    }
+    if (message.request !== "") {
+      writer.uint32(58).string(message.request);
+    }
+    if (message.runId !== "") {
+      writer.uint32(66).string(message.runId);
+    }
+    if (message.isRepeat !== false) {
+      writer.uint32(72).bool(message.isRepeat);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StartShareRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStartShareRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.port = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.domain = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.audience.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.keyHash = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.isPublic = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.request = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.runId = reader.string();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.isRepeat = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<StartShareRequest>, I>>(base?: I): StartShareRequest {
+    return StartShareRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<StartShareRequest>, I>>(object: I): StartShareRequest {
+    const message = createBaseStartShareRequest();
+    message.port = object.port ?? 0;
+    message.name = object.name ?? "";
+    message.domain = object.domain ?? "";
+    message.audience = object.audience?.map((e) => e) || [];
+    message.keyHash = object.keyHash ?? undefined;
+    message.isPublic = object.isPublic ?? false;
+    message.request = object.request ?? "";
+    message.runId = object.runId ?? "";
+    message.isRepeat = object.isRepeat ?? false;
+    return message;
+  },
+};
+
+function createBaseStartShareResponse(): StartShareResponse {
+  return {
+    share: undefined,
+    leaf: "",
+    agent: "",
+    node: "",
+    certificate: "",
+    trust: "",
+    leaseMs: 0,
+    warnings: [],
+    unconfirmed: undefined,
+    _unknownFields: {},
+  };
+}
+
+export const StartShareResponse: MessageFns<StartShareResponse> = {
+  encode(message: StartShareResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.share !== undefined) {
+      Share.encode(message.share, writer.uint32(10).fork()).join();
+    }
+    if (message.leaf !== "") {
+      writer.uint32(18).string(message.leaf);
+    }
+    if (message.agent !== "") {
+      writer.uint32(26).string(message.agent);
+    }
+    if (message.node !== "") {
+      writer.uint32(34).string(message.node);
+    }
+    if (message.certificate !== "") {
+      writer.uint32(42).string(message.certificate);
+    }
+    if (message.trust !== "") {
+      writer.uint32(50).string(message.trust);
+    }
+    if (message.leaseMs !== 0) {
+      writer.uint32(56).uint32(message.leaseMs);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(66).string(v!);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StartShareResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStartShareResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.share = Share.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.leaf = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.agent = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.certificate = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.trust = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.leaseMs = reader.uint32();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<StartShareResponse>, I>>(base?: I): StartShareResponse {
+    return StartShareResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<StartShareResponse>, I>>(object: I): StartShareResponse {
+    const message = createBaseStartShareResponse();
+    message.share = (object.share !== undefined && object.share !== null) ? Share.fromPartial(object.share) : undefined;
+    message.leaf = object.leaf ?? "";
+    message.agent = object.agent ?? "";
+    message.node = object.node ?? "";
+    message.certificate = object.certificate ?? "";
+    message.trust = object.trust ?? "";
+    message.leaseMs = object.leaseMs ?? 0;
+    message.warnings = object.warnings?.map((e) => e) || [];
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseListSharesRequest(): ListSharesRequest {
+  return { pageSize: 0, pageToken: "", _unknownFields: {} };
+}
+
+export const ListSharesRequest: MessageFns<ListSharesRequest> = {
+  encode(message: ListSharesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.pageSize !== 0) {
+      writer.uint32(8).uint32(message.pageSize);
+    }
+    if (message.pageToken !== "") {
+      writer.uint32(18).string(message.pageToken);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListSharesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListSharesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.pageSize = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.pageToken = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ListSharesRequest>, I>>(base?: I): ListSharesRequest {
+    return ListSharesRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ListSharesRequest>, I>>(object: I): ListSharesRequest {
+    const message = createBaseListSharesRequest();
+    message.pageSize = object.pageSize ?? 0;
+    message.pageToken = object.pageToken ?? "";
+    return message;
+  },
+};
+
+function createBaseListSharesResponse(): ListSharesResponse {
+  return { shares: [], nextPageToken: "", _unknownFields: {} };
+}
+
+export const ListSharesResponse: MessageFns<ListSharesResponse> = {
+  encode(message: ListSharesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.shares) {
+      Share.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.nextPageToken !== "") {
+      writer.uint32(18).string(message.nextPageToken);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListSharesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListSharesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.shares.push(Share.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.nextPageToken = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ListSharesResponse>, I>>(base?: I): ListSharesResponse {
+    return ListSharesResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ListSharesResponse>, I>>(object: I): ListSharesResponse {
+    const message = createBaseListSharesResponse();
+    message.shares = object.shares?.map((e) => Share.fromPartial(e)) || [];
+    message.nextPageToken = object.nextPageToken ?? "";
+    return message;
+  },
+};
+
+function createBaseEndShareRequest(): EndShareRequest {
+  return { host: "", runId: "", _unknownFields: {} };
+}
+
+export const EndShareRequest: MessageFns<EndShareRequest> = {
+  encode(message: EndShareRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.host !== "") {
+      writer.uint32(10).string(message.host);
+    }
+    if (message.runId !== "") {
+      writer.uint32(18).string(message.runId);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): EndShareRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseEndShareRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.host = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.runId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<EndShareRequest>, I>>(base?: I): EndShareRequest {
+    return EndShareRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<EndShareRequest>, I>>(object: I): EndShareRequest {
+    const message = createBaseEndShareRequest();
+    message.host = object.host ?? "";
+    message.runId = object.runId ?? "";
+    return message;
+  },
+};
+
+function createBaseEndShareResponse(): EndShareResponse {
+  return { unconfirmed: undefined, _unknownFields: {} };
+}
+
+export const EndShareResponse: MessageFns<EndShareResponse> = {
+  encode(message: EndShareResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): EndShareResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseEndShareResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<EndShareResponse>, I>>(base?: I): EndShareResponse {
+    return EndShareResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<EndShareResponse>, I>>(object: I): EndShareResponse {
+    const message = createBaseEndShareResponse();
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
+    return message;
+  },
+};
+
 /** What users do for themselves. Served by registries to every user, who is identified by the certificate of a login. */
 export type UserServiceService = typeof UserServiceService;
 export const UserServiceService = {
@@ -7174,6 +8108,36 @@ export const UserServiceService = {
       Buffer.from(RevokePublicationKeyResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RevokePublicationKeyResponse => RevokePublicationKeyResponse.decode(value),
   },
+  /** Gives a local port of the caller an HTTPS address. The share ends unless the call is repeated within `lease_ms`. */
+  startShare: {
+    path: "/xylem.admin.v1.UserService/StartShare" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: StartShareRequest): Buffer => Buffer.from(StartShareRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): StartShareRequest => StartShareRequest.decode(value),
+    responseSerialize: (value: StartShareResponse): Buffer => Buffer.from(StartShareResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): StartShareResponse => StartShareResponse.decode(value),
+  },
+  /** Lists the caller's running shares. Administrators and auditors see those of all users. */
+  listShares: {
+    path: "/xylem.admin.v1.UserService/ListShares" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ListSharesRequest): Buffer => Buffer.from(ListSharesRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ListSharesRequest => ListSharesRequest.decode(value),
+    responseSerialize: (value: ListSharesResponse): Buffer => Buffer.from(ListSharesResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ListSharesResponse => ListSharesResponse.decode(value),
+  },
+  /** Ends a share of the caller and closes its connections. Administrators may end those of all users. */
+  endShare: {
+    path: "/xylem.admin.v1.UserService/EndShare" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: EndShareRequest): Buffer => Buffer.from(EndShareRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): EndShareRequest => EndShareRequest.decode(value),
+    responseSerialize: (value: EndShareResponse): Buffer => Buffer.from(EndShareResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): EndShareResponse => EndShareResponse.decode(value),
+  },
 } as const;
 
 export interface UserServiceServer extends UntypedServiceImplementation {
@@ -7233,6 +8197,12 @@ export interface UserServiceServer extends UntypedServiceImplementation {
   createPublicationKey: handleUnaryCall<CreatePublicationKeyRequest, CreatePublicationKeyResponse>;
   /** Revokes a key and closes its connections. Administrators may revoke those of all users. */
   revokePublicationKey: handleUnaryCall<RevokePublicationKeyRequest, RevokePublicationKeyResponse>;
+  /** Gives a local port of the caller an HTTPS address. The share ends unless the call is repeated within `lease_ms`. */
+  startShare: handleUnaryCall<StartShareRequest, StartShareResponse>;
+  /** Lists the caller's running shares. Administrators and auditors see those of all users. */
+  listShares: handleUnaryCall<ListSharesRequest, ListSharesResponse>;
+  /** Ends a share of the caller and closes its connections. Administrators may end those of all users. */
+  endShare: handleUnaryCall<EndShareRequest, EndShareResponse>;
 }
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;

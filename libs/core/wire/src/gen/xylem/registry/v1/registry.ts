@@ -404,6 +404,8 @@ export interface Security {
   passthroughHosts: Published[];
   /** The ports and host names that admit only some networks. The other lists leave them out, for older root proxies. */
   limitedPublications: LimitedPublication[];
+  /** The running shares that the policy allows. Older root proxies ignore them, and so serve none. */
+  shares: Share[];
   /** The apps that use HTTPS or options, as JSON. `rules` leaves them out, so that an unknown option affects only its app. */
   appsWithOptions: string;
   appPins: AppPin[];
@@ -550,6 +552,22 @@ export interface Published {
   at: string;
   target?: Target | undefined;
   user: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A user's local port that root proxies serve as an app. Its site exists only for this share. */
+export interface Share {
+  host: string;
+  target?:
+    | Target
+    | undefined;
+  /** The owner, on whose behalf root proxies dial for a key or for the public. */
+  user: string;
+  /** Who may open it after a sign-in, besides the owner, written like a rule's subjects. */
+  audience: string[];
+  /** SHA-256 of the key, in lower-case hex. */
+  keyHash?: string | undefined;
+  isPublic: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4104,6 +4122,7 @@ function createBaseSecurity(): Security {
     appKeys: [],
     passthroughHosts: [],
     limitedPublications: [],
+    shares: [],
     appsWithOptions: "",
     appPins: [],
     rules: undefined,
@@ -4170,6 +4189,9 @@ export const Security: MessageFns<Security> = {
     }
     for (const v of message.limitedPublications) {
       LimitedPublication.encode(v!, writer.uint32(122).fork()).join();
+    }
+    for (const v of message.shares) {
+      Share.encode(v!, writer.uint32(130).fork()).join();
     }
     if (message.appsWithOptions !== "") {
       writer.uint32(162).string(message.appsWithOptions);
@@ -4338,6 +4360,14 @@ export const Security: MessageFns<Security> = {
             message.limitedPublications.push(LimitedPublication.decode(reader, reader.uint32()));
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.shares.push(Share.decode(reader, reader.uint32()));
+            continue;
+          }
           case 20: {
             if (tag !== 162) {
               break;
@@ -4488,6 +4518,7 @@ export const Security: MessageFns<Security> = {
     message.appKeys = object.appKeys?.map((e) => KeyedHost.fromPartial(e)) || [];
     message.passthroughHosts = object.passthroughHosts?.map((e) => Published.fromPartial(e)) || [];
     message.limitedPublications = object.limitedPublications?.map((e) => LimitedPublication.fromPartial(e)) || [];
+    message.shares = object.shares?.map((e) => Share.fromPartial(e)) || [];
     message.appsWithOptions = object.appsWithOptions ?? "";
     message.appPins = object.appPins?.map((e) => AppPin.fromPartial(e)) || [];
     message.rules = object.rules ?? undefined;
@@ -5525,6 +5556,147 @@ export const Published: MessageFns<Published> = {
       ? Target.fromPartial(object.target)
       : undefined;
     message.user = object.user ?? "";
+    return message;
+  },
+};
+
+function createBaseShare(): Share {
+  return {
+    host: "",
+    target: undefined,
+    user: "",
+    audience: [],
+    keyHash: undefined,
+    isPublic: false,
+    _unknownFields: {},
+  };
+}
+
+export const Share: MessageFns<Share> = {
+  encode(message: Share, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.host !== "") {
+      writer.uint32(10).string(message.host);
+    }
+    if (message.target !== undefined) {
+      Target.encode(message.target, writer.uint32(18).fork()).join();
+    }
+    if (message.user !== "") {
+      writer.uint32(26).string(message.user);
+    }
+    for (const v of message.audience) {
+      writer.uint32(34).string(v!);
+    }
+    if (message.keyHash !== undefined) {
+      writer.uint32(42).string(message.keyHash);
+    }
+    if (message.isPublic !== false) {
+      writer.uint32(48).bool(message.isPublic);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Share {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseShare();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.host = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.target = Target.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.audience.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.keyHash = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.isPublic = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Share>, I>>(base?: I): Share {
+    return Share.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Share>, I>>(object: I): Share {
+    const message = createBaseShare();
+    message.host = object.host ?? "";
+    message.target = (object.target !== undefined && object.target !== null)
+      ? Target.fromPartial(object.target)
+      : undefined;
+    message.user = object.user ?? "";
+    message.audience = object.audience?.map((e) => e) || [];
+    message.keyHash = object.keyHash ?? undefined;
+    message.isPublic = object.isPublic ?? false;
     return message;
   },
 };
