@@ -10,7 +10,7 @@ import type { TlsSource } from '@xylem/pki';
 import { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
 import { EVENT } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
-import { findSharedAppHost } from '@xylem/policy';
+import { findSharedAppHost, isWildcard } from '@xylem/policy';
 import { AccessReports } from './access/reports/reports.ts';
 import { getOriginalId } from './store/records/access-request-record.ts';
 import type { ListAgents } from './access/requests/request-coverage.ts';
@@ -409,7 +409,8 @@ function startAcme(
     supplied,
     names: getWebUiHostNames(settings),
     earlierNames: () => openIdClients.listIssuerHosts(),
-    apps: () => listAppHosts(activePolicy),
+    // A certificate for a wildcard needs a DNS challenge.
+    apps: () => listAppHosts(activePolicy).filter((host) => !isWildcard(host)),
     excludedNames: () => activePolicy.servedPublications.flatMap(({ at, passthrough }) => (passthrough ? at : [])),
     store: caService.store,
     hasRootProxy: () => replica.status().sessions.length > 0,

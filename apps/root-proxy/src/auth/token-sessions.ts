@@ -10,9 +10,10 @@ import type { carry } from '@xylem/wire';
 import type { registry as wire } from '@xylem/wire/registry';
 import { StatementCache } from './statement-cache.ts';
 import { readClaims } from './statement-claims.ts';
+import { WildcardSessionLimit } from './wildcard-sessions.ts';
 import type { DialAuthorizer, PublishedDial } from '@xylem/proxy/auth/authorizer';
 import type { AuthenticatedUser, ReauthorizeDial, TokenAuthFailure } from '@xylem/proxy/auth/principal';
-import { UNCONFIRMED_PREFIX, findSharedAppHost } from '@xylem/policy';
+import { UNCONFIRMED_PREFIX, encodeAppKey, findSharedAppHost, isWildcard } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
 
 export interface TokenSessionsDeps extends VerifierOptions {
@@ -59,6 +60,7 @@ export class TokenSessions {
    * fields, separated by spaces.
    */
   readonly #statements: StatementCache;
+  readonly #wildcardLimit = new WildcardSessionLimit((key) => this.#statements.keep(key, false));
   /** The latest registry-signed proof of second-factor verification, by access token. */
   readonly #mfaProofs = new BoundedMap<string, { readonly text: string; readonly verifiedAtMs: number }>(
     MAX_MFA_PROOFS,
@@ -100,8 +102,9 @@ export class TokenSessions {
    *
    * @param app Host name of the web app being accessed, if any.
    * @param cookieOf That app, if the token is in its cookie. Only then does the app's `signInTtl` apply.
+   * @param appKey The name under which the policy lists that app.
    */
-  async enter(token: string, app = '', cookieOf?: WebApp): Promise<AuthenticatedUser | TokenAuthFailure> {
+  async enter(token: string, app = '', cookieOf?: WebApp, appKey = app): Promise<AuthenticatedUser | TokenAuthFailure> {
     const verdict = await this.#verifier.accessToken(token, cookieOf?.signInTtlMs);
     if (verdict.kind === 'refused') {
       return refused('token', `the access token was refused: ${verdict.detail}; log in: xylem login`);
@@ -116,18 +119,21 @@ export class TokenSessions {
       const reason = isDeactivated(`user/${user}`, verdict.issuedAtMs) ? 'deactivated' : 'revoked';
       return { ...refused('token', revoked), reason };
     }
+    const cacheKey = this.#formatKey(app, token, user, cookieOf);
+    if (isWildcard(appKey) && !this.#wildcardLimit.admit(user, cacheKey))
+      return refused('unavailable', 'you have opened too many new host names in a short time; try again soon');
     try {
-      const cached = await this.#statements.obtain(this.#formatKey(app, token, user, cookieOf), SESSION_IDLE_MS);
+      const cached = await this.#statements.obtain(cacheKey, SESSION_IDLE_MS);
       const [session = '', assertion = '', , userId, createdAtMs, untilMs] = cached.split(' ');
       const account = { user, userId: userId || undefined, userCreatedAtMs: Number(createdAtMs) };
       const ask: AuthenticatedUser['ask'] = (target) => ({
-        ...this.#signDial(session, target, app || undefined),
+        ...this.#signDial(session, target, encodeAppKey(appKey) || undefined),
         mfaProof: this.#mfaProofs.get(token)?.text,
       });
       const lastMfaAt = (maxAgeMs: number): Promise<number> => this.#lastMfaAt(token, maxAgeMs);
       const reauthorize: ReauthorizeDial = async (target, wantsLatestMfa = false) => {
         if (wantsLatestMfa) await lastMfaAt(0);
-        const entered = await this.enter(token, app, cookieOf);
+        const entered = await this.enter(token, app, cookieOf, appKey);
         return entered.kind === 'entered' ? entered.ask(target) : entered;
       };
       return {
@@ -169,10 +175,12 @@ export class TokenSessions {
     this.#statements.discardAll((key, cached) => {
       const [app = '', token = '', , name = '', , lasting] = key.split(' ');
       if (app === '') return false;
-      const [user, served] = [decodeURIComponent(name), authorizer.served.apps.get(app)];
+      const [user, found] = [decodeURIComponent(name), authorizer.served.findApp(app)];
+      const served = found?.app;
       if (key !== this.#formatKey(app, token, user, lasting === undefined ? undefined : served)) return true;
       const endMs =
-        served && authorizer.findExpiry({ user, leaf: served.leaf, node: served.node, port: served.port, app });
+        served &&
+        authorizer.findExpiry({ user, leaf: served.leaf, node: served.node, port: served.port, app: found.key });
       return (
         endMs !== undefined && Number(readClaims(cached.split(' ')[1] ?? '').exp) * 1_000 > endMs + EXPIRY_SLACK_MS
       );

@@ -6,6 +6,7 @@ import { foldHostName } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import { coversHost, fileTlsSource, readDnsNames } from '@xylem/pki';
 import type { FileTlsSource } from '@xylem/pki';
+import { resolveAppKey } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 
 export interface WebCertificateSourceOptions {
@@ -68,7 +69,7 @@ export class WebCertificateSource {
   readonly #files: FileTlsSource | undefined;
   #fromFiles: WebCertificate | undefined;
   #acme: WebCertificate | undefined;
-  /** By host name or IP address. */
+  /** By host name, wildcard or IP address. */
   #selfSigned = new Map<string, WebCertificate>();
   /** The host of the web UI. */
   #mainHost = '';
@@ -147,7 +148,7 @@ export class WebCertificateSource {
     if (`.${name}`.endsWith(`.${this.#domain}`)) return undefined;
     const supplied = this.#fromFiles;
     if (supplied !== undefined && !this.#onlyCoveredNames) return supplied;
-    const [acme, own] = [this.#validAcme(), this.#selfSigned.get(name)];
+    const [acme, own] = [this.#validAcme(), this.#selfSigned.get(resolveAppKey(this.#selfSigned, name) ?? name)];
     if (supplied !== undefined) {
       const isCovered = coversHost(supplied.names, name);
       if (isCovered && !supplied.isExpired) return supplied;

@@ -185,7 +185,7 @@ function makeHttpServer(
     site,
     apps,
     hasSiteProxy: (host) => {
-      const target = authorizer.served.apps.get(host) ?? authorizer.served.published.get(host);
+      const target = authorizer.served.findApp(host)?.app ?? authorizer.served.published.get(host);
       return target !== undefined && (runner.siteLists.get(target.leaf)?.proxies.length ?? 0) > 0;
     },
     certificate,

@@ -8,6 +8,7 @@ export { decodeDistributedPolicy, encodeDistributedPolicy } from './file/distrib
 export { PolicyDocument } from './file/document.ts';
 export type { YamlValue } from './file/document.ts';
 export {
+  parseAppKey,
   parseHostName,
   parseLogin,
   parseRuleSubject,
@@ -33,7 +34,7 @@ export {
   toAppHost,
 } from './rules/apps.ts';
 export type { PolicyKey, RuleKey } from './file/schema.ts';
-export { decodeAppKey, encodeAppKey, isWildcard, resolveAppKey, toWildcard } from './rules/wildcards.ts';
+export { decodeAppKey, encodeAppKey, isWildcard, resolveAppKey, toSampleHost, toWildcard } from './rules/wildcards.ts';
 export type { FoundApp } from './rules/wildcards.ts';
 export { findApproverWarnings } from './file/warnings.ts';
 export type { KnownNames } from './file/warnings.ts';

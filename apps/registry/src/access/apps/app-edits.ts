@@ -72,7 +72,7 @@ function assertNotAddress(host: string, upstream: string): void {
   const [, scheme = '', address, port] =
     /^(https?:\/\/)?((?:[\w-]+|\d+(?:\.\d+){3}|\[[\da-f:]+\]):(\d+))\/?$/i.exec(upstream) ?? [];
   if (address === undefined) return;
-  const node = host.replace(/\..*/, '');
+  const node = host.replace('*.', '').replace(/\..*/, '');
   throw new RegistryRequestError(
     'invalid',
     `upstream: ${address} names no node and site; ${describeOffering(node, address, Number(port))}; then use the upstream ${scheme}${node}.SITE:${port}`,
@@ -119,6 +119,6 @@ export function makeExclusive(policy: YamlText, host: string): YamlText {
 
 /** Returns the names of an app's own rules. The hash avoids collisions with other apps' rules and hand-written rules. */
 function nameRules(host: string): readonly [portRule: string, appRule: string] {
-  const stem = `${host.replace(/\..*/, '').slice(0, 40)}-${hash('sha256', host).slice(0, 6)}`;
+  const stem = `${host.replace('*.', 'any-').replace(/\..*/, '').slice(0, 40)}-${hash('sha256', host).slice(0, 6)}`;
   return [`app-${stem}`, `open-${stem}`];
 }

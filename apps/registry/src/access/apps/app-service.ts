@@ -1,4 +1,4 @@
-import { formatTarget, listFirst, suggest } from '@xylem/base';
+import { formatTarget, listFirst, quoteShellWord, suggest } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import type { Call } from '@xylem/operations/operation';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
@@ -6,6 +6,7 @@ import {
   formatAccessDuration,
   formatExpiry,
   indexIdentityHeaders,
+  isWildcard,
   listClosedUpstreams,
   listExposedApps,
   describeLosses,
@@ -198,7 +199,7 @@ export class AppService {
       throw new RegistryRequestError(
         'exists',
         `${host} is already an app`,
-        suggest('edit-app', `${host} NODE.SITE:PORT`, 'to change it,'),
+        suggest('edit-app', `${quoteShellWord(host)} NODE.SITE:PORT`, 'to change it,'),
       );
     if (publisher !== undefined) throw new RegistryRequestError('exists', describePublishedHost(host, publisher));
     if (getWebUiHostNames(settings).includes(host) || `.${host}`.endsWith(`.${settings.domain}`))
@@ -320,6 +321,10 @@ function describeCertificate(
   { acme, supplied }: Pick<AppServiceDeps, 'acme' | 'supplied'>,
 ): Pick<admin.App, 'certificateState' | 'certificateProblem'> {
   if (supplied.selectCovered([host]).length > 0) return { certificateState: 'supplied', certificateProblem: '' };
+  if (isWildcard(host)) {
+    const certificateProblem = `no trusted certificate covers ${host}, and Xylem cannot order one through ACME; on each root proxy, set web.cert to a wildcard certificate, with web.onlyCoveredNames`;
+    return { certificateState: 'off', certificateProblem };
+  }
   if (acme === undefined) return { certificateState: 'off', certificateProblem: '' };
   const { certificate, failures } = acme.status();
   if (certificate?.names.includes(host) === true && certificate.notAfterMs > Date.now())

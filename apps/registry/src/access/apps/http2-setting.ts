@@ -3,7 +3,7 @@ import { suggest } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { HTTP2_KEY } from '@xylem/pki';
-import { parseHostName } from '@xylem/policy';
+import { parseAppKey } from '@xylem/policy';
 import type { access } from '@xylem/wire/access';
 import type { admin } from '@xylem/wire/admin';
 import type { ActivePolicy } from '../policy/active-policy.ts';
@@ -65,7 +65,7 @@ export class Http2SettingStore {
   }
 
   async #findHost(text: string): Promise<string> {
-    const host = parseHostName(text);
+    const host = parseAppKey(text);
     if (!host.ok) throw new RegistryRequestError('invalid', host.why);
     await this.#deps.activePolicy.catchUp();
     if (this.#listHosts().has(host.value)) return host.value;

@@ -1,3 +1,4 @@
+import { resolveAppKey } from '@xylem/policy';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 
 /**
@@ -9,9 +10,11 @@ export function findAppAccessEnd(
   user: string,
   host: string,
 ): number {
-  const app = activePolicy.rules.policy.apps?.get(host);
+  const { apps } = activePolicy.rules.policy;
+  const key = resolveAppKey(apps, host) ?? host;
+  const app = apps?.get(key);
   const grant =
-    app && activePolicy.decisions.decideApp({ leaf: app.leaf, node: app.node, port: app.port, app: host, user });
+    app && activePolicy.decisions.decideApp({ leaf: app.leaf, node: app.node, port: app.port, app: key, user });
   const signOn = activePolicy.user(user)?.external;
   const hasGroups = signOn !== undefined && signOn.groups.length > 0 && signOn.untilMs > Date.now();
   return Math.min(grant?.kind === 'grant' ? grant.untilMs : Infinity, hasGroups ? signOn.untilMs : Infinity);

@@ -17,7 +17,7 @@ import { ADDRESSES_KEY, decodeAddresses } from '../../store/records/public-addre
 import type { RegistryStore } from '../../store/registry-store.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import { removeOpenIdClients } from '../policy/app-clients.ts';
-import { formatAppUrl, missingAppError, readAppHost } from '../policy/host-names.ts';
+import { assertExactApp, formatAppUrl, missingAppError, readAppHost } from '../policy/host-names.ts';
 import { warnOfEmails } from './claims.ts';
 import { OpenIdFailures, formatClientArguments } from './failures.ts';
 import { Issuers } from './issuers.ts';
@@ -126,6 +126,7 @@ export class OpenIdClients {
     await activePolicy.catchUp();
     const app = activePolicy.rules.policy.apps?.get(host);
     if (app === undefined) throw missingAppError(host);
+    assertExactApp(host, 'an OpenID client');
     if (hasNoSecret && replacesSecret)
       throw new RegistryRequestError(
         'invalid',

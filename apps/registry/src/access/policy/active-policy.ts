@@ -6,6 +6,7 @@ import {
   encodeAppsWithOptions,
   encodeDistributedPolicy,
   readPolicy,
+  resolveAppKey,
   findNextExpiry,
   isAdmin,
   mayAudit,
@@ -387,7 +388,7 @@ export class ActivePolicy {
     const withheld = new Set(this.#hooks.findHold?.() === undefined ? [] : published.keys());
     const notices = new Set<string>();
     for (const [host, name] of indexServerNames(this.#hooks.serverNames ?? {}, addresses, this.#mirror)) {
-      const [isApp, user] = [policy.apps?.has(host) === true, published.get(host)?.user];
+      const [isApp, user] = [resolveAppKey(policy.apps, host) !== undefined, published.get(host)?.user];
       const publisher = isApp || user === undefined ? undefined : { policy, user, groups: groups.get(user) ?? [] };
       const conflict = isApp || publisher ? findServerNameConflict(host, name, publisher) : undefined;
       if (conflict === undefined) continue;

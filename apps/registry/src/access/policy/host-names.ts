@@ -1,13 +1,13 @@
 /**
  * A host name belongs to the server, to an app or to a publication. The stores of all three check a new claim here.
- * Only an app may take a name over, from a publication, which then ends; see `displacesPublication`.
+ * A wildcard app claims every name under it. Only an exact app may take a name over, from a publication, which then ends; see `displacesPublication`.
  */
-import { formatTarget, parsePort, suggest } from '@xylem/base';
+import { formatTarget, parsePort, quoteShellWord, suggest } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { POLICY_KEY, USERS_PREFIX, userKey } from '@xylem/pki';
-import { findSharedAppHost, parseHostName, readPolicy } from '@xylem/policy';
-import type { Policy, PublicationSummary } from '@xylem/policy';
+import { findSharedAppHost, isWildcard, parseAppKey, readPolicy, resolveAppKey, toWildcard } from '@xylem/policy';
+import type { AppsChange, Policy, PublicationSummary } from '@xylem/policy';
 import { ADDRESSES_KEY, decodeAddresses } from '../../store/records/public-address-record.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { decodeUser, getUserGroups } from '../../store/records/user-record.ts';
@@ -55,6 +55,7 @@ export async function findHostConflict(
 ): Promise<string | undefined> {
   const [{ store }, host] = [deps, name.toLowerCase()];
   if (parsePort(host) !== undefined) return undefined;
+  if (isWildcard(host)) return findWildcardConflict(deps, host);
   if (claimant === 'server') {
     const users = (await store.list(USERS_PREFIX, decodeUser)).flatMap(({ record }) => record ?? []);
     const publication = listPublications(users).find(({ at, isApp }) => at === host && !isApp);
@@ -68,9 +69,40 @@ export async function findHostConflict(
   }
   if (claimant === 'app') return undefined;
   const { record } = await store.read(POLICY_KEY, decodePolicyRecord);
-  if (readApps(record?.yaml)?.has(host) !== true) return undefined;
+  const key = resolveAppKey(readApps(record?.yaml), host);
+  if (key === undefined) return undefined;
+  if (key !== host)
+    return `${host} is taken by the wildcard app ${key}; choose a host name outside it, or first run: xylem apps rm ${quoteShellWord(key)}`;
   const remedy = claimant === 'server' ? 'first run: xylem apps rm' : 'give the app a key: xylem apps share';
   return `${host} is taken by an app in the policy; choose another host name, or ${remedy} ${host}`;
+}
+
+async function findWildcardConflict(deps: HostNameDeps, key: string): Promise<string | undefined> {
+  const { store, domain } = deps;
+  const { record: addresses } = await store.read(ADDRESSES_KEY, decodeAddresses);
+  for (const [host, name] of indexServerNames(deps, addresses, store.mirror)) {
+    const conflict = toWildcard(host) === key ? findServerNameConflict(host, name) : undefined;
+    if (conflict !== undefined) return `${key} overlaps a name of the server: ${conflict}`;
+  }
+  if (key.endsWith(`.${domain}`)) return `${key} is in the server's internal domain; choose another domain`;
+  const users = (await store.list(USERS_PREFIX, decodeUser)).flatMap(({ record }) => record ?? []);
+  const publication = listPublications(users).find(({ at, isApp }) => !isApp && toWildcard(at) === key);
+  return publication && `${key} overlaps a publication: ${describePublishedHost(publication.at, publication.user)}`;
+}
+
+/** Warns about each removed app whose name a wildcard serves from now on. */
+export function describeFallbacks([before, after]: AppsChange): readonly string[] {
+  return [...(before?.keys() ?? [])].flatMap((host) => {
+    const key = resolveAppKey(after, host) ?? host;
+    return key === host ? [] : `without its own app, ${host} is open to everyone who may open ${key}`;
+  });
+}
+
+/** Refuses what is stored for one host name, such as a key. `feature` completes "cannot have". */
+export function assertExactApp(key: string, feature: string): void {
+  if (!isWildcard(key)) return;
+  const remedy = 'add an app for the one name that needs it, which then wins over the wildcard';
+  throw new RegistryRequestError('invalid', `the wildcard app ${key} cannot have ${feature}`, remedy);
 }
 
 async function readPublisher(store: RegistryStore, user: string): Promise<Publisher> {
@@ -94,9 +126,10 @@ export function describePublishedHost(host: string, user: string): string {
 }
 
 export function readAppHost(text: string): string {
-  const host = parseHostName(text);
-  if (host.ok) return host.value;
-  throw new RegistryRequestError('invalid', host.why);
+  const host = parseAppKey(text);
+  if (!host.ok) throw new RegistryRequestError('invalid', host.why);
+  if (host.value === text.toLowerCase()) return host.value;
+  throw new RegistryRequestError('invalid', `${text} is reserved for Xylem itself; choose another host name`);
 }
 
 export function missingAppError(host: string): RegistryRequestError {

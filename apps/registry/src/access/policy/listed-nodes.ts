@@ -5,7 +5,7 @@
 import { matchesNetworkPattern, parseAddressLabel, isNetworkHost, listFirst, SUPPORT_WINDOW } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { identityKey, inventoryKey, decodeIdentity } from '@xylem/pki';
-import { HostIndex, KUBERNETES_NODE, slicePolicyForLeaf, toAppHost } from '@xylem/policy';
+import { HostIndex, KUBERNETES_NODE, slicePolicyForLeaf, resolveAppKey, toAppHost } from '@xylem/policy';
 import type { AgentOffer, Policy, ReportedPorts, SiteFacts } from '@xylem/policy';
 import * as z from 'zod';
 import { addressReportSchema } from '../../machines/inventory/address-reports.ts';
@@ -131,8 +131,8 @@ export function listAgentOffers(mirror: Pick<StoreMirror, 'range'>, leaf: string
 
 /** Returns the app that a user means by a name. `wiki.home` means a node if there is a site called home. */
 export function findMeantApp(mirror: Pick<StoreMirror, 'range'>, { apps }: Policy, name: Target): string | undefined {
-  const host = toAppHost(name);
-  return apps?.has(host ?? '') === true && listEntries(mirror, name.leaf).length === 0 ? host : undefined;
+  const key = resolveAppKey(apps, toAppHost(name) ?? '');
+  return key !== undefined && listEntries(mirror, name.leaf).length === 0 ? key : undefined;
 }
 
 /** Reports whether the name is an address label that an agent of the leaf cluster has reported as one of its nodes. */

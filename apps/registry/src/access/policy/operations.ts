@@ -12,7 +12,7 @@ import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
 import type { Call, Operation } from '@xylem/operations/operation';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
-import { formatExpiry, isAdmin, requiresMfaToLogIn } from '@xylem/policy';
+import { formatExpiry, isAdmin, requiresMfaToLogIn, resolveAppKey } from '@xylem/policy';
 import { DEFAULT_MAX_REMOVALS, measurePolicyShrinkage } from '@xylem/policy/review';
 import { AdminService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -104,7 +104,10 @@ export const POLICY_OPERATIONS: readonly Operation<PolicyServices>[] = [
     viaRootProxy: 'any-login',
     handle: (asked, { activePolicy, store }) => {
       const { policy } = activePolicy.rules;
-      const app = asked.app ?? findMeantApp(store.mirror, policy, { ...asked, port: 0 });
+      const app =
+        resolveAppKey(policy.apps, asked.app ?? '') ??
+        asked.app ??
+        findMeantApp(store.mirror, policy, { ...asked, port: 0 });
       if (app !== undefined && activePolicy.known && policy.apps?.has(app) !== true)
         throw notFoundError('invalid', `there is no app ${JSON.stringify(app)}`, suggest('see-apps'));
       const request = { ...asked, ...policy.apps?.get(app ?? ''), app };

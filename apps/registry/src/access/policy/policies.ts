@@ -39,7 +39,7 @@ import {
 import type { PolicyRecord, PolicyVersion } from '../../store/records/policy-record.ts';
 import { decodeUser, getUserGroups, toPolicyUser } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
-import { findHostConflict, listPublications, readApps } from './host-names.ts';
+import { describeFallbacks, findHostConflict, listPublications, readApps } from './host-names.ts';
 import type { HostNameDeps } from './host-names.ts';
 import { findOldAppAgents } from './listed-nodes.ts';
 
@@ -152,6 +152,7 @@ export class PolicyStore {
     const publications = listPublications(users);
     const warnings = [
       ...describeLosses(change, publications),
+      ...describeFallbacks(change),
       ...opened.warnings,
       ...findOldAppAgents(this.#deps.store.mirror, outcome.policy).values(),
       ...outcome.warnings,

@@ -11,6 +11,7 @@ import {
   allowedPublishLocations,
 } from '@xylem/policy';
 import type { Policy, PolicyDecision, PolicyQuery, PublishLocation } from '@xylem/policy';
+import { assertExactApp } from '../policy/host-names.ts';
 import type { PublishResponse, PublishRequest } from '@xylem/api';
 import { isName, formatTarget, isUdp, parsePort, formatPort, parseTarget, suggest } from '@xylem/base';
 import type { Target } from '@xylem/base';
@@ -146,6 +147,7 @@ export class PublicationService {
     const isLocal = caller.startsWith(ADMIN_PREFIX);
     if (!isLocal && !activePolicy.isAdmin(caller))
       throw new RegistryRequestError('denied', 'only an administrator can share an app; ask one for a link');
+    assertExactApp(host, 'keys or be public');
     const app = (draft ?? activePolicy.rules.policy).apps?.get(host);
     if (app === undefined)
       throw notFoundError('invalid', `there is no app ${JSON.stringify(host)}`, suggest('see-apps'));

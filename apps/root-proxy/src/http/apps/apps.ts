@@ -6,6 +6,7 @@ import type { Target } from '@xylem/base';
 import { availableMemoryBytes } from '@xylem/connection';
 import { HttpForwarder, Http2Exchange } from '@xylem/http-proxy';
 import type { HttpExchange, UpstreamRoute } from '@xylem/http-proxy';
+import { isWildcard } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
 import { checkSecondFactor } from '@xylem/proxy/auth/mfa-check';
 import type { UserPrincipal } from '@xylem/proxy/auth/principal';
@@ -138,11 +139,13 @@ export class WebAppProxy {
     this.#keys = new KeyAuthenticator(deps.audit);
   }
 
-  /** Reports whether a Host header or TLS server name selects an app. The web UI's own host name never does. */
+  /** Reports whether a Host header or TLS server name selects an app. The web UI's own host names never do. */
   isApp(host: string | undefined): boolean {
     const name = normalizeHost(host ?? '');
     const { browsers, authorizer, isServedHere } = this.#deps;
-    const target = authorizer.served.apps.get(name) ?? this.#publishedAt(name);
+    const found = authorizer.served.findApp(name);
+    if (found !== undefined && isWildcard(found.key) && this.#isServerAddress(name)) return false;
+    const target = found?.app ?? this.#publishedAt(name);
     return name !== normalizeHost(browsers.page) && target !== undefined && isServedHere?.(target) !== false;
   }
 
@@ -157,8 +160,11 @@ export class WebAppProxy {
     if (authorizer.version === undefined) return isDomainName ? 'starting' : undefined;
     if (browsers.page === '' || name === normalizeHost(browsers.page) || this.isApp(name)) return undefined;
     if (authorizer.served.hadApp(name)) return 'removed';
-    const isUnknown = isDomainName && !this.#deps.listServerAddresses().some((own) => normalizeHost(own) === name);
-    return isUnknown ? 'unknown' : undefined;
+    return isDomainName && !this.#isServerAddress(name) ? 'unknown' : undefined;
+  }
+
+  #isServerAddress(name: string): boolean {
+    return this.#deps.listServerAddresses().some((own) => normalizeHost(own) === name);
   }
 
   /** Reports whether a client that offers both versions of HTTP gets HTTP/2. Only the apps served here can. */
@@ -178,10 +184,10 @@ export class WebAppProxy {
 
   #protocolSettings(host: string): ProtocolSettings {
     const { authorizer } = this.#deps;
-    const upstream = authorizer.served.apps.get(host)?.options?.protocol;
+    const found = authorizer.served.findApp(host);
     return {
-      ...readHttp2Setting(authorizer.served.http2, host),
-      upstream,
+      ...readHttp2Setting(authorizer.served.http2, found?.key ?? host),
+      upstream: found?.app.options?.protocol,
       bindsConnections: this.#connectionBound.get(host) === true,
     };
   }
@@ -215,19 +221,21 @@ export class WebAppProxy {
     return [...authorizer.served.apps].flatMap(([name, app]) => {
       const isEmbedded = app.options?.embedOrigins?.some((origin) => new URL(origin).hostname === host) === true;
       const dial = { ...app, user, app: name };
-      return isEmbedded && name !== host && authorizer.mayDial(dial) && !authorizer.hasMfaRule(dial) ? name : [];
+      const isOtherHost = name !== host && !isWildcard(name);
+      return isEmbedded && isOtherHost && authorizer.mayDial(dial) && !authorizer.hasMfaRule(dial) ? name : [];
     });
   }
 
   /** Issues the pass that the web UI posts to the app's sign-in path. Rejects with an HttpStatusError. */
   async passFor(host: string, principal: UserPrincipal): Promise<string> {
     const { browsers, authorizer } = this.#deps;
-    const [app, { seal }] = [authorizer.served.apps.get(host), browsers];
-    if (seal === undefined || app === undefined) throw new HttpStatusError(404, 'There is no such app.');
-    const question = { target: app, app: host, principal, path: 'web-app', isRecorded: false } as const;
+    const [found, { seal }] = [authorizer.served.findApp(host), browsers];
+    if (seal === undefined || found === undefined) throw new HttpStatusError(404, 'There is no such app.');
+    const { app, key } = found;
+    const question = { target: app, app: key, principal, path: 'web-app', isRecorded: false } as const;
     const denial =
-      (await checkSecondFactor(authorizer, principal, app, host)) ??
-      (authorizer.hasMfaRule({ ...app, user: principal.user, app: host })
+      (await checkSecondFactor(authorizer, principal, app, key)) ??
+      (authorizer.hasMfaRule({ ...app, user: principal.user, app: key })
         ? await findSecondFactorDenial(this.#deps.dials, question)
         : undefined);
     if (denial !== undefined) throw new SecondFactorRequiredError(denial);
@@ -251,7 +259,7 @@ export class WebAppProxy {
         await exchange.respond({ status: 204, reason: undefined, headers: preflight }, undefined);
         return exchange.discardBody();
       }
-      const hasSignIn = this.#deps.authorizer.served.apps.has(request.host);
+      const hasSignIn = this.#deps.authorizer.served.findApp(request.host) !== undefined;
       if (hasSignIn && request.path === APP_SIGN_IN_PATH) return await redeemSignInPass(request, this.#deps);
       if (hasSignIn && request.path === APP_LEAVE_PATH) return await serveLeave(request, this.#deps);
       if ((hasSignIn || request.publications[0]?.keys !== undefined) && isShareLink(request)) {
@@ -299,7 +307,7 @@ export class WebAppProxy {
   #resolve(exchange: HttpExchange, source: string, isTls: boolean, connection: ClientConnection): AppRequest {
     const host = normalizeHost(exchange.headers.host ?? '');
     const published = this.#publishedAt(host);
-    const app = this.#deps.authorizer.served.apps.get(host) ?? published;
+    const { app, key } = this.#deps.authorizer.served.findApp(host) ?? { app: published, key: host };
     if (this.#deps.authorizer.version === undefined)
       throw new HttpStatusError(503, 'The server is starting. Try again soon.');
     // A client may reuse an app's HTTP/2 connection for the web UI, or for a TLS passthrough host that the same
@@ -315,13 +323,13 @@ export class WebAppProxy {
     const certificate = isForOtherHost ? undefined : connection.certificate;
     const verifiedAddress = connection.isAddressHidden === true ? undefined : clientAddress;
     const client = { source, clientAddress, verifiedAddress, certificate };
-    const request = { exchange, path, app, publications, host, scheme, ...client } as const;
+    const request = { exchange, path, app, publications, host, key, scheme, ...client } as const;
     const authMethod = chooseAuthMethod(request);
     // The client was not asked for this host's certificate. A load balancer would not present one on any connection.
     const isReused = isForOtherHost && exchange instanceof Http2Exchange && !('x-forwarded-for' in exchange.headers);
     if (isReused && authMethod !== 'public' && acceptsCertificates(publications) && !hasCredentials(request))
       throw new HttpStatusError(421, 'This host needs a connection of its own.');
-    const isWhole = authMethod === 'sign-in' && !this.#deps.authorizer.served.hasOwnRules(host);
+    const isWhole = authMethod === 'sign-in' && !this.#deps.authorizer.served.hasOwnRules(key);
     const authority = chooseAuthority({
       host,
       sent: exchange.headers.host ?? '',
@@ -338,8 +346,8 @@ export class WebAppProxy {
       if (error instanceof HttpStatusError && error.status < 500) return undefined;
       throw error;
     });
-    const { app, host } = request;
-    return session !== undefined && this.#deps.authorizer.mayDial({ ...app, user: session.user, app: host });
+    const { app, key } = request;
+    return session !== undefined && this.#deps.authorizer.mayDial({ ...app, user: session.user, app: key });
   }
 
   /** Clears what the previous owner has left in the browser, which then repeats the request. */
@@ -393,7 +401,7 @@ export class WebAppProxy {
   }
 
   async #identify(request: AppRequest): Promise<AppClient> {
-    const { app, host, authMethod } = request;
+    const { app, key, authMethod } = request;
     if (authMethod !== 'sign-in') return this.#identifyVisitor(request);
     const session = await authenticateAppRequest(request, this.#deps);
     const { user, login, tokenRoot, assertion, signedInUntilMs, ask, reauthorize } = session;
@@ -406,23 +414,24 @@ export class WebAppProxy {
     const authorizeDial = (): Promise<AuthorizedPublishedDial> =>
       Promise.resolve({ ...target, user, login, tokenRoot, userRequest: ask(target), reauthorize });
     const id = `${user} ${login}`;
-    const grant = this.#grants.find(`${host} ${id}`, { ...target, user, app: host });
-    const denial = await grant?.findSecondFactorDenial({ ...target, app: host }, session);
+    const grant = this.#grants.find(`${key} ${id}`, { ...target, user, app: key });
+    const denial = await grant?.findSecondFactorDenial({ ...target, app: key }, session);
     if (denial !== undefined) throw secondFactorRequired(request, this.#deps, denial);
     return { user, assertion, id, owner: session.owner, notAfterMs, grant, authorizeDial };
   }
 
   #route(request: AppRequest, client: AppClient): UpstreamRoute {
-    const { exchange, app, host, source } = request;
+    const { exchange, app, host, key, source } = request;
     const traceparent = String(exchange.headers['traceparent'] ?? '');
     const owners = this.#findCookieOwners(request, client);
     return {
-      poolKey: `${host} ${this.#digest(app)} ${client.id} ${client.grant?.id ?? ''}`,
+      poolKey: `${host} ${key} ${this.#digest(app)} ${client.id} ${client.grant?.id ?? ''}`,
       serverKey: host,
       dial: async (expectedDials) => {
         const path = request.authMethod === 'sign-in' ? 'web-app' : 'published-host';
         const spareLanes = isNavigation(exchange) ? LANES_FOR_PAGE : expectedDials;
-        const order = { ...(await client.authorizeDial()), path, source, traceparent, spareLanes } as const;
+        const appHost = key === host ? undefined : host;
+        const order = { ...(await client.authorizeDial()), appHost, path, source, traceparent, spareLanes } as const;
         const transport = await dialUpstream(this.#deps.dials, order, (grant) => client.grant?.granted(grant));
         if (client.notAfterMs !== undefined)
           closeAtLoginExpiry(transport.stream, undefined, client.notAfterMs + GRACE_MS);

@@ -1,4 +1,5 @@
 /** Decides which other origins may call or embed a web app, and adds the response headers that tell browsers so. */
+import { quoteShellWord } from '@xylem/base';
 import { headerTokens, headerValues, withHeader, withoutHeaders } from '@xylem/http-proxy';
 import type { HeaderList } from '@xylem/http-proxy';
 import { hasOwnScheme } from '@xylem/policy';
@@ -76,14 +77,14 @@ export function removeFrameValidators(headers: HeaderList, request: AppRequest):
 }
 
 /** Returns the one setting that would admit a refused request, or says why there is none. */
-export function explainCrossSiteRefusal({ host, path, exchange }: AppRequest): string {
+export function explainCrossSiteRefusal({ key, path, exchange }: AppRequest): string {
   const origin = readOrigin(exchange) ?? '';
   const { referer = '', 'sec-fetch-site': site } = exchange.headers;
   // Replace unsafe values with placeholders: another website controls the origin and path, and an administrator may
   // paste the suggested command into a shell.
   const orElse = (text: string, placeholder = 'https://ORIGIN'): string =>
     /^[\w:/.-]+$/.test(text) ? text : placeholder;
-  const allow = `administrator can allow it, repeating the flags for any values that are already set: xylem apps set ${host}`;
+  const allow = `administrator can allow it, repeating the flags for any values that are already set: xylem apps set ${quoteShellWord(key)}`;
   if (hasOwnScheme(origin))
     return `If this extension or program is trusted, an ${allow} --cors-origin ${orElse(origin)}`;
   if (isFormPost(exchange)) {

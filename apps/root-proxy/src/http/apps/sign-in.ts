@@ -62,7 +62,7 @@ export async function authenticateAppRequest(
 ): Promise<
   Session & { /** Names the user in cookies. Undefined for an access token. */ readonly owner: string | undefined }
 > {
-  const { host } = request;
+  const { host, key } = request;
   const authorization = readAuthorization(request);
   if (authorization.kind === 'malformed') throw new HttpStatusError(401, authorization.problem);
   const usesCookie = authorization.kind === 'none';
@@ -71,11 +71,11 @@ export async function authenticateAppRequest(
     : authorization.token;
   if (token === undefined) throw signInRequired(request, deps);
   if (usesCookie && isForbiddenCrossOrigin(request)) throw new HttpStatusError(403, describeCrossSite(request));
-  const session = await deps.sessions.enter(token, host, usesCookie ? request.app : undefined);
+  const session = await deps.sessions.enter(token, host, usesCookie ? request.app : undefined, key);
   if (session.kind === 'entered') {
     // The agent checks the second factor only when dialling. Requests reuse connections, so each request is checked
     // here.
-    const denial = await checkSecondFactor(deps.authorizer, session, request.app, host);
+    const denial = await checkSecondFactor(deps.authorizer, session, request.app, key);
     if (denial !== undefined) throw secondFactorRequired(request, deps, denial);
     const owner = usesCookie ? nameOwner(session) : undefined;
     // A cross-site request lacks some of the cookies that a handover must expire. The sign-in ends in one that has all.
@@ -109,7 +109,7 @@ export async function redeemSignInPass(request: AppRequest, deps: AppSignInDeps)
   const [issuedAt = '', token = ''] = seal?.decrypt(form.get('pass') ?? '', `pass ${host}`)?.split(' ') ?? [];
   if (seal === undefined || token === '' || Date.now() - Number(issuedAt) > PASS_MS)
     throw signInRequired(request, deps);
-  const session = await deps.sessions.enter(token, host, request.app);
+  const session = await deps.sessions.enter(token, host, request.app, request.key);
   if (session.kind === 'refused') throw new HttpStatusError(session.cause === 'token' ? 401 : 503, session.detail);
   const sealed = seal.encrypt(token, `cookie ${host}`);
   // A registry that could not extend the login just now may do so later. It decides how long the cookie works.

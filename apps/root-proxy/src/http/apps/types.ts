@@ -25,6 +25,8 @@ export interface AppRequest {
   readonly publications: readonly PublishedDial[];
   /** The app's host name, normalized and without a port. */
   readonly host: string;
+  /** The name under which the policy lists the app. It differs from `host` for a wildcard. */
+  readonly key: string;
   /** `host`, with the public port if that is not the default. */
   readonly authority: string;
   /** The scheme that the client used. */

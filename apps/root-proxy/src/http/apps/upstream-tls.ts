@@ -16,13 +16,13 @@ export interface UpstreamTlsDeps {
 }
 
 /** Returns the TLS settings for an app's upstream, or undefined if it uses plain HTTP. */
-export function upstreamTlsFor({ app, host }: AppRequest, deps: UpstreamTlsDeps): UpstreamTls | undefined {
+export function upstreamTlsFor({ app, host, key }: AppRequest, deps: UpstreamTlsDeps): UpstreamTls | undefined {
   const { trust } = app.options ?? {};
   if (trust === undefined) return undefined;
   const serverName = selectServerName(app, host);
   if (trust.kind === 'ca') return { serverName, trust };
   const verify = async (fingerprint: string): Promise<void> => {
-    if (trust.kind === 'first-use') return verifyFirstUse({ host, target: formatTarget(app), fingerprint }, deps);
+    if (trust.kind === 'first-use') return verifyFirstUse({ host: key, target: formatTarget(app), fingerprint }, deps);
     if (!trust.fingerprints.includes(fingerprint))
       throw new ForwardingError('certificate-pin', `the server's certificate ${fingerprint} does not match the pin`);
   };

@@ -1,4 +1,5 @@
 /** The operations with which the web UI names, lists and opens apps, and signs out of them. */
+import { toSampleHost } from '@xylem/policy';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { HttpStatusError, SecondFactorRequiredError } from '@xylem/proxy/http/http-error';
 import { readJsonBody, sendJsonResponse } from '@xylem/proxy/http/respond';
@@ -44,7 +45,7 @@ function nameApp({ request, response }: WebCall, { apps, authorizer }: AppServic
   const cors = authorizer.served.apps.has(URL.parse(origin)?.hostname ?? '')
     ? { 'Access-Control-Allow-Origin': origin, 'Access-Control-Allow-Credentials': 'true' }
     : undefined;
-  const title = authorizer.served.apps.get(host)?.title;
+  const title = authorizer.served.findApp(host)?.app.title;
   sendJsonResponse(response, cors === undefined ? { title, isStray } : { mayBeSignedIn }, cors);
 }
 
@@ -60,9 +61,9 @@ async function listTiles({ response, principal }: UserWebCall, { apps, overview 
   sendJsonResponse(response, { tiles });
 }
 
-/** Turns `home-assistant.example.com` into `Home assistant`. */
+/** Turns `home-assistant.example.com` into `Home assistant`, and `*.preview.example` into `Preview`. */
 function deriveTitle(host: string): string {
-  const label = host.replace(/\..*/, '').replaceAll('-', ' ');
+  const label = host.replace('*.', '').replace(/\..*/, '').replaceAll('-', ' ');
   return label.charAt(0).toUpperCase() + label.slice(1);
 }
 
@@ -89,8 +90,8 @@ async function endLogin({ request, response, source }: WebCall, { browsers, sign
 }
 
 async function probe({ request, response, principal }: UserWebCall, { apps, authorizer }: AppServices): Promise<void> {
-  const host = wantedApp.safeParse(await readJsonBody(request)).data?.host ?? '';
-  if (!authorizer.served.apps.has(host)) throw new HttpStatusError(404, 'There is no such app.');
+  const host = toSampleHost(wantedApp.safeParse(await readJsonBody(request)).data?.host ?? '');
+  if (authorizer.served.findApp(host) === undefined) throw new HttpStatusError(404, 'There is no such app.');
   // The web UI prompts for a second factor and asks again. The probe itself reports any other refusal.
   await apps.passFor(host, principal).catch((error: unknown) => {
     if (error instanceof SecondFactorRequiredError) throw error;

@@ -4,7 +4,8 @@ import { parseDuration, quoteAscii, suggest } from '@xylem/base';
 import * as z from 'zod';
 import type { AppOptions, AppTrust, WebApp } from '../rules/types.ts';
 import { formatAppTarget, parseApp } from './grammar.ts';
-import { APP_RULES } from '../rules/capabilities.ts';
+import { APP_RULES, WILDCARD_APPS } from '../rules/capabilities.ts';
+import { decodeAppKey, encodeAppKey, isWildcard } from '../rules/wildcards.ts';
 
 const MAX_ENTRIES = 64;
 const MAX_HEADER_VALUE_LENGTH = 8_192;
@@ -224,8 +225,9 @@ export function encodeAppsWithOptions(apps: ReadonlyMap<string, WebApp> | undefi
       ...(trust?.kind === 'ca' ? { ca: trust.pem ?? 'system' } : {}),
       ...(trust?.kind === 'pin' ? { pin: trust.fingerprints } : {}),
       ...(app.isRestricted && { requires: APP_RULES }),
+      ...(isWildcard(host) && { requires: WILDCARD_APPS }),
     };
-    return [[host, { ...written, ...rest }]];
+    return [[encodeAppKey(host), { ...written, ...rest }]];
   });
   return entries.length === 0 ? '' : JSON.stringify(entries);
 }
@@ -239,9 +241,9 @@ export function decodeAppsWithOptions(text: string): {
   try {
     const entries = z.array(z.tuple([z.string(), z.looseObject({})])).parse(JSON.parse(text || '[]'));
     for (const [host, { requires = APP_RULES, ...written }] of entries) {
-      const app = requires === APP_RULES ? appSchema.safeParse(written).data : undefined;
-      if (app === undefined) unreadable.push(host);
-      else apps.set(host, app);
+      const app = requires === APP_RULES || requires === WILDCARD_APPS ? appSchema.safeParse(written).data : undefined;
+      if (app === undefined) unreadable.push(decodeAppKey(host));
+      else apps.set(decodeAppKey(host), app);
     }
   } catch {
     unreadable.push('all apps with options');

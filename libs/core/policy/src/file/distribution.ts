@@ -20,14 +20,16 @@ import { policySchema, ruleSchema } from './schema.ts';
 import { decodeShares, encodeShare, encodeSharingEntry } from './sharing.ts';
 import { formatTemporaryKeys } from './temporary.ts';
 import { listRuleApps, toNamedApp, withUpstreams } from '../rules/apps.ts';
+import { decodeAppKey, encodeAppKey } from '../rules/wildcards.ts';
 
 const texts = z.array(z.string());
+const appKey = z.string().transform(decodeAppKey);
 const distributedRule = z.looseObject({
   effect: z.string(),
   subjects: texts,
   requires: texts.default([]),
   otherwise: z.enum(['deny', 'ignore']).default('deny'),
-  reservedFor: texts.optional(),
+  reservedFor: z.array(appKey).optional(),
 });
 const distributedExtras = z.object({
   title: z.string().optional(),
@@ -48,7 +50,7 @@ const distributedPolicy = z.object({
   admins: texts,
   auditors: texts.optional(),
   apps: z.array(z.tuple([z.string(), z.string()])).optional(),
-  appExtras: z.array(z.tuple([z.string(), distributedExtras])).optional(),
+  appExtras: z.array(z.tuple([appKey, distributedExtras])).optional(),
   checkedUpstreams: z
     .array(z.object({ node: z.string(), port: z.int(), serverName: z.string().optional() }))
     .optional(),
@@ -74,7 +76,7 @@ const distributedPolicy = z.object({
   /** The names of the rules with `delegate: false`. If this field is absent, no rule may be delegated. */
   undelegable: texts.optional(),
   /** The upstreams of the apps that rules name, by host name. */
-  upstreams: z.array(z.tuple([z.string(), z.object({ leaf: z.string(), node: z.string(), port: z.int() })])).optional(),
+  upstreams: z.array(z.tuple([appKey, z.object({ leaf: z.string(), node: z.string(), port: z.int() })])).optional(),
   rules: z.array(distributedRule),
   /**
    * Post-quantum recipients and the record rules that use them. For an agent that does not read this key, the top-level
@@ -109,13 +111,15 @@ export function encodeDistributedPolicy({
   const listReserved = ({ reservedFor }: Rule): readonly string[] | undefined => {
     const hosts = reservedFor?.map(({ host }) => host).filter((host, index) => index === 0 || !listed.has(host));
     for (const host of hosts ?? []) listed.add(host);
-    return hosts;
+    return hosts?.map(encodeAppKey);
   };
   const encode = (rule: Rule): object => encodeRule(rule, recipients !== undefined, listReserved(rule));
-  const upstreams = new Map([...new Set(rules.flatMap(listRuleApps))].map(({ host, ...upstream }) => [host, upstream]));
+  const upstreams = new Map(
+    [...new Set(rules.flatMap(listRuleApps))].map(({ host, ...upstream }) => [encodeAppKey(host), upstream]),
+  );
   const appExtras = [...(apps ?? [])].flatMap(([host, app]) => {
     const extras = distributedExtras.parse(app);
-    return Object.keys(extras).length === 0 ? [] : [[host, extras]];
+    return Object.keys(extras).length === 0 ? [] : [[encodeAppKey(host), extras]];
   });
   return JSON.stringify({
     admins: admins.map(formatSubject),
@@ -169,7 +173,7 @@ function encodeRule(source: Rule, hasRecipients: boolean, reservedFor: readonly 
   return {
     ...{ name, effect, subjects: subjects.map(formatSubject), leaves, nodes: targets(false), networks: targets(true) },
     ...{ labels: labels && formatRuleLabels(labels), logins, kubernetesGroups, databaseRoles, databases },
-    ...(rule.apps && { apps: rule.apps.map(({ host }) => host), leaves: undefined, logins: undefined }),
+    ...(rule.apps && { apps: rule.apps.map(({ host }) => encodeAppKey(host)), leaves: undefined, logins: undefined }),
     reservedFor,
     publish: publish?.map(formatPublishLocation),
     ...formatTemporaryKeys(rule),

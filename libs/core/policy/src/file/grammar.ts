@@ -15,6 +15,7 @@ import {
 } from '@xylem/base';
 import { normalizePorts, formatPortSpec } from '../rules/ports.ts';
 import type { Pattern, PublishLocation, PortSpec, Subject, TargetPattern } from '../rules/types.ts';
+import { decodeAppKey, encodeAppKey } from '../rules/wildcards.ts';
 
 /** A parsed value, or a one-line error message that includes the remedy. */
 export type PolicyParseResult<Value> =
@@ -159,6 +160,18 @@ export function parseHostName(text: string): PolicyParseResult<string> {
   return HOST_NAME.test(lowerCase(text))
     ? success(lowerCase(text))
     : failure(`invalid host name ${quoteAscii(text)}; use a DNS name without a port, such as grafana.apps.example`);
+}
+
+/** Parses an app's host name or wildcard. The alias in the distributed form is read as its wildcard. */
+export function parseAppKey(text: string): PolicyParseResult<string> {
+  const key = decodeAppKey(lowerCase(text));
+  if (!key.includes('*')) return parseHostName(text);
+  // Browsers accept no certificate for a wildcard directly under a top-level domain.
+  return HOST_NAME.test(encodeAppKey(key)) && key.split('.').length > 2
+    ? success(key)
+    : failure(
+        `invalid wildcard ${quoteAscii(text)}; write * as the whole first label, before a domain of two or more labels, as in '*.preview.example'`,
+      );
 }
 
 /** Parses an app's target, such as `grafana.berlin:3000`. */

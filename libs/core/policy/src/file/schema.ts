@@ -8,9 +8,9 @@ import { APP_KEYS, appSchema } from './apps.ts';
 import { MAX_DATABASE_ROLES, parseDatabasePattern, parseDatabaseRole } from './databases.ts';
 import {
   parseAdmin,
+  parseAppKey,
   parseAuditor,
   parseGroupName,
-  parseHostName,
   parseLogin,
   parsePattern,
   parsePublishLocation,
@@ -98,7 +98,7 @@ export const ruleSchema = z
     nodes: names(parseTargetPattern).optional(),
     networks: names(parseNetworkTarget).optional(),
     labels: ruleLabelsSchema.optional(),
-    apps: names(parseHostName).optional(),
+    apps: names(parseAppKey).optional(),
     logins: names(parseLogin).optional(),
     kubernetesGroups: z.array(parsed(parseKubernetesGroup)).min(1).max(MAX_KUBERNETES_GROUPS).optional(),
     databaseRoles: z.array(parsed(parseDatabaseRole)).min(1).max(MAX_DATABASE_ROLES).optional(),
@@ -258,7 +258,7 @@ export const policySchema = z
     requireMfa: z.array(parsed(parseRuleSubject)).max(POLICY_LIMITS.members).optional(),
     rules: z.array(ruleSchema).max(POLICY_LIMITS.rules).optional(),
     apps: z
-      .array(z.tuple([parsed(parseHostName), appSchema]))
+      .array(z.tuple([parsed(parseAppKey), appSchema]))
       .max(POLICY_LIMITS.apps)
       .optional(),
     sharing: z.array(sharingEntrySchema).max(POLICY_LIMITS.names).optional(),

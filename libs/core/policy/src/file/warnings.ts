@@ -9,6 +9,7 @@ import { firstPortOutside } from '../rules/ports.ts';
 import { findUnapprovableRules } from '../rules/requests.ts';
 import type { PolicyUser } from '../rules/requests.ts';
 import type { Policy, Rule, Subject, TargetPattern } from '../rules/types.ts';
+import { resolveAppKey } from '../rules/wildcards.ts';
 import { findDatabaseWarnings } from './database-warnings.ts';
 import { formatSubject } from './grammar.ts';
 import { findSshPortWarnings } from './ssh-port-warnings.ts';
@@ -263,8 +264,8 @@ function hostHeaderWarnings({ rules, apps }: Policy): readonly PolicyWarning[] {
   );
   return [...(apps ?? [])].flatMap(([host, app]) => {
     const sent = app.options?.hostHeader?.toLowerCase().replace(/:\d+$/, '') ?? host;
-    const other = sent !== host && named.has(host) ? apps?.get(sent) : undefined;
-    if (other === undefined || formatTarget(other) !== formatTarget(app)) return [];
+    const other = sent !== host && named.has(host) ? apps?.get(resolveAppKey(apps, sent) ?? '') : undefined;
+    if (other === undefined || other === app || formatTarget(other) !== formatTarget(app)) return [];
     return {
       message: `app ${host}: its hostHeader leads its users to ${sent}, even if no rule allows them that app`,
       paths: [],

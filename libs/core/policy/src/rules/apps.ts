@@ -2,6 +2,7 @@
 import { formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { CheckedUpstream, NamedApp, Policy, PolicyQuery, Rule, WebApp } from './types.ts';
+import { decodeAppKey, toSampleHost } from './wildcards.ts';
 
 const NO_UPSTREAM: Target = { leaf: '', node: '', port: 0 };
 
@@ -14,11 +15,13 @@ interface DialCredential {
 }
 
 /**
- * Returns the app that a dial is for. Only a root proxy, which dials with a session, can name an app. On a dial that a
+ * Returns the key of the app that a dial is for. Only a root proxy, which dials with a session, can name an app. On a dial that a
  * user signs, the user could send any bytes.
  */
 export function findDialledApp({ who, app, wantsHostKey, sshLogin }: DialCredential = {}): string | undefined {
-  return who?.$case === 'session' && wantsHostKey !== true && sshLogin === undefined ? app || undefined : undefined;
+  return who?.$case === 'session' && wantsHostKey !== true && sshLogin === undefined && app
+    ? decodeAppKey(app)
+    : undefined;
 }
 
 /** Whether an app rule names the queried app, and the query's target is that app's upstream. */
@@ -26,7 +29,7 @@ export function matchesApp({ apps }: Rule, query: Target & Pick<PolicyQuery, 'ap
   return apps?.some((app) => app.host === query.app && formatTarget(app) === formatTarget(query)) === true;
 }
 
-/** Returns the host name that was parsed as this target. A host name has the form of a target without a port. */
+/** Returns the host name or wildcard that was parsed as this target. A host name has the form of a target without a port. */
 export function toAppHost({ node, leaf, port }: Target): string | undefined {
   return port === 0 ? `${node}.${leaf}` : undefined;
 }
@@ -77,7 +80,7 @@ export function listCheckedUpstreams({ apps }: Policy, leaf: string): Policy['ch
   const upstreams = new Map<string, CheckedUpstream>();
   for (const [host, app] of apps ?? []) {
     if (app.leaf !== leaf) continue;
-    const tls = app.options?.trust && { serverName: selectServerName(app, host) };
+    const tls = app.options?.trust && { serverName: selectServerName(app, toSampleHost(host)) };
     upstreams.set(formatTarget(app), { node: app.node, port: app.port, ...tls });
   }
   return upstreams.size === 0 ? undefined : [...upstreams.values()].slice(0, MAX_CHECKED_UPSTREAMS);

@@ -11,6 +11,9 @@ const EXTENDED_NAMES = 'extended-names';
 /** The component tells the dials for web apps from other dials to the same port. */
 export const APP_RULES = 'app-rules';
 
+/** What a wildcard app requires of the root proxy that serves it. */
+export const WILDCARD_APPS = 'wildcard-apps';
+
 /**
  * Maps each capability to a test of whether a rule needs it. A component without the capability must not apply such a
  * rule unchanged.

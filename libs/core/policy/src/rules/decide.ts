@@ -34,6 +34,7 @@ import type {
   PublishLocation,
 } from './types.ts';
 import { matchesApp } from './apps.ts';
+import { resolveAppKey } from './wildcards.ts';
 
 const TCP_PORTS = [{ from: 1, to: 65_535 }];
 /** Placeholder in a rule's `logins` for the requesting user's name. */
@@ -344,7 +345,7 @@ export function mayPublish(policy: Policy, query: PolicyQuery, at: number | stri
       isUpstream && isAdmin(policy, query.user, query.groups) && admitsVisitors(policy, { ...query, app: appHost })
     );
   }
-  const isTaken = typeof at === 'string' && apps?.has(at) === true;
+  const isTaken = typeof at === 'string' && resolveAppKey(apps, at) !== undefined;
   return !isTaken && allowedPublishLocations(policy, query).some((place) => matchesPublishLocation(place, at));
 }
 

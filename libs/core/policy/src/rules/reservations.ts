@@ -7,6 +7,7 @@ import { listRuleApps, toNamedApp, withApps, withUpstreams } from './apps.ts';
 import { isRestrictingRule } from './networks.ts';
 import { subjectKey } from './rule-index.ts';
 import type { NamedApp, Policy, Rule, WebApp } from './types.ts';
+import { isWildcard, resolveAppKey } from './wildcards.ts';
 
 type Apps = ReadonlyMap<string, WebApp>;
 
@@ -24,7 +25,9 @@ export function resolveApps(policy: Policy): Policy {
   const apps = [...policy.apps].map(([host, app]): [string, WebApp] => [
     host,
     // Apps with options are distributed separately, and an older root proxy skips those that it cannot read.
-    restricted.has(host) ? { options: {}, ...app, isRestricted: true } : app,
+    restricted.has(host)
+      ? { options: {}, ...app, isRestricted: true }
+      : { ...(isWildcard(host) && { options: {} }), ...app },
   ]);
   const derived = [...listReservations(policy.apps, restricting), ...aliasDenials];
   return { ...policy, apps: new Map(apps), rules: [...written, ...withFreeNames(derived, written)] };
@@ -57,7 +60,7 @@ function listReservations(apps: Apps, restricting: readonly Rule[]): readonly Ru
   const exclusive = listFirstPerUpstream(all.filter(({ host }) => isExclusiveApp(apps.get(host))));
   return [
     ...exclusive.map((app) =>
-      reserve(toDenial(EXCLUSIVE_PREFIX + app.host, { subjects: [{ kind: 'everyone' }] }), app),
+      reserve(toDenial(EXCLUSIVE_PREFIX + app.host.replace('*', 'any'), { subjects: [{ kind: 'everyone' }] }), app),
     ),
     ...restricting.flatMap((rule) =>
       listFirstPerUpstream(listRuleApps(rule)).map((app) => reserve(toDenial(`port.${rule.name}`, rule), app)),
@@ -114,6 +117,14 @@ function indexAliases(apps: Apps): ReadonlyMap<string, readonly string[]> {
         same.map(([name]) => name),
       );
     }
+  // A wildcard that passes on the visitor's `Host` sends every name under it that has no app of its own.
+  for (const [host, app] of apps) {
+    const key = resolveAppKey(apps, toSent([host, app])) ?? host;
+    const wildcard = key !== host && isWildcard(key) ? apps.get(key) : undefined;
+    if (wildcard === undefined || wildcard.options?.hostHeader !== undefined) continue;
+    if (wildcard.leaf === app.leaf) index.set(key, [...(index.get(key) ?? []), host]);
+    if (formatTarget(wildcard) === formatTarget(app)) index.set(host, [...(index.get(host) ?? []), key]);
+  }
   return index;
 }
 

@@ -29,6 +29,11 @@ export function resolveAppKey(apps: Pick<ReadonlySet<string>, 'has'> | undefined
   return [name, toWildcard(name)].find((key) => key !== undefined && apps?.has(key) === true);
 }
 
+/** Returns a host name with which to test an app. */
+export function toSampleHost(key: string): string {
+  return key.replace(/^\*/, 'xylem-check');
+}
+
 /** Returns an app's key as it is sent to other components. */
 export function encodeAppKey(key: string): string {
   return key.replace(/^\*\./, ALIAS_PREFIX);

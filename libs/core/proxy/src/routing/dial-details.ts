@@ -16,6 +16,8 @@ export interface DialSummary extends Target {
   readonly login?: string;
   readonly delegation?: Delegation | undefined;
   readonly key?: { readonly name: string } | undefined;
+  /** The host name that the visitor of a wildcard app has chosen. */
+  readonly appHost?: string | undefined;
   readonly userRequest: Pick<carry.UserRequest, 'who' | 'signature' | 'sshLogin' | 'app'>;
   /** Set if this root proxy signs the dial, and so resumes the connection itself. */
   readonly reauthorize?: unknown;
@@ -69,6 +71,7 @@ export function describeDial(dial: DialSummary, { labels, approvedRequests }: Di
     sealed: seal !== undefined,
     path,
     app: findDialledApp(dial.userRequest),
+    appHost: dial.appHost,
     grantOnly,
     delegate: dial.delegation?.name,
     publishedKey: dial.key?.name,

@@ -31,6 +31,8 @@ export interface RouterDialRequest extends Target {
   readonly isRecorded?: boolean | undefined;
   /** Login ID of the access token, if one was used. Revoking the login closes the connection. */
   readonly login?: string;
+  /** The host name that the visitor of a wildcard app has chosen. */
+  readonly appHost?: string | undefined;
   /** The key that the client of a published host presented. */
   readonly key?: { readonly name: string; readonly hash: string } | undefined;
   /**
