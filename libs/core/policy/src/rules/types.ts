@@ -31,6 +31,8 @@ export type RecordedChannel = (typeof RECORDED_CHANNELS)[number];
 /** An app that a rule names, and its upstream. The upstream's names are empty if the policy has no such app. */
 export interface NamedApp extends Target {
   readonly host: string;
+  /** Set for the upstream of a route. A rule lists an app once for each of its upstreams. */
+  readonly isRoute?: true;
 }
 
 export interface Rule {
@@ -55,6 +57,8 @@ export interface Rule {
   readonly reservedFor?: readonly NamedApp[];
   /** Set for a rule that `resolveApps` has added, and that the policy's text therefore lacks. It is not distributed. */
   readonly isDerived?: true;
+  /** Set for a rule that `withRouteRules` has added. It is not distributed. */
+  readonly isForRoutes?: true;
   /** The trusted labels that a node must also have. The requirements are sorted by key, and none is negated. */
   readonly labels?: LabelSelector;
   /** Accounts that the subjects may log in to with an SSH certificate. Defaults to `{user}`, the user's own name. */
@@ -127,6 +131,15 @@ export interface AppOptions {
   readonly formPostPaths?: readonly string[] | undefined;
   readonly rewriteHosts?: readonly string[] | undefined;
   readonly exclusive?: 'true' | undefined;
+  /** Sorted by path. */
+  readonly routes?: readonly AppRoute[] | undefined;
+}
+
+/** Sends the requests for a path, and for those below it, to another upstream. */
+export interface AppRoute extends Target {
+  readonly path: string;
+  /** They replace these options of the app, which describe the app's own upstream. */
+  readonly options: Pick<AppOptions, 'trust' | 'serverName' | 'protocol'>;
 }
 
 /** The settings of a web app without which an older root proxy can still serve it, and grants no more. */

@@ -843,12 +843,27 @@ export interface App {
    * `signed` if the app receives only `Xylem-Assertion`. If it also receives `Xylem-User` and the like: `plain` if its port is
    * closed, and `forgeable` if not.
    */
-  identityHeaders?: string | undefined;
+  identityHeaders?:
+    | string
+    | undefined;
+  /** The paths that lead to other upstreams. `upstream_problem` covers them too. */
+  routes: AppRoute[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AppRoute {
+  /** A prefix of whole segments, such as `/api`. */
+  path: string;
+  /** Such as `api.berlin:8080` or `https://media.tokyo:443`. */
+  upstream: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface AppOption {
-  /** A key of the app's entry in the policy, such as `formPostOrigins`. */
+  /**
+   * A key of the app's entry in the policy, such as `formPostOrigins`. In a request, it can also be the path of a route,
+   * such as `/api`, with the route's upstream as its value.
+   */
   name: string;
   /** In a request, an empty list removes the option. */
   values: string[];
@@ -8536,6 +8551,7 @@ function createBaseApp(): App {
     openidClient: undefined,
     isAcmeDisplaced: undefined,
     identityHeaders: undefined,
+    routes: [],
     _unknownFields: {},
   };
 }
@@ -8583,6 +8599,9 @@ export const App: MessageFns<App> = {
     }
     if (message.identityHeaders !== undefined) {
       writer.uint32(106).string(message.identityHeaders);
+    }
+    for (const v of message.routes) {
+      AppRoute.encode(v!, writer.uint32(170).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8720,6 +8739,14 @@ export const App: MessageFns<App> = {
             message.identityHeaders = reader.string();
             continue;
           }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.routes.push(AppRoute.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8763,6 +8790,90 @@ export const App: MessageFns<App> = {
       : undefined;
     message.isAcmeDisplaced = object.isAcmeDisplaced ?? undefined;
     message.identityHeaders = object.identityHeaders ?? undefined;
+    message.routes = object.routes?.map((e) => AppRoute.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseAppRoute(): AppRoute {
+  return { path: "", upstream: "", _unknownFields: {} };
+}
+
+export const AppRoute: MessageFns<AppRoute> = {
+  encode(message: AppRoute, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.path !== "") {
+      writer.uint32(10).string(message.path);
+    }
+    if (message.upstream !== "") {
+      writer.uint32(18).string(message.upstream);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AppRoute {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAppRoute();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.path = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.upstream = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AppRoute>, I>>(base?: I): AppRoute {
+    return AppRoute.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AppRoute>, I>>(object: I): AppRoute {
+    const message = createBaseAppRoute();
+    message.path = object.path ?? "";
+    message.upstream = object.upstream ?? "";
     return message;
   },
 };

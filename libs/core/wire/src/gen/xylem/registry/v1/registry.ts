@@ -728,7 +728,14 @@ export interface GetSessionRequest {
     | boolean
     | undefined;
   /** The token comes from the cookie of `app`, so the app's `signInTtl` applies. */
-  isFromCookie?: boolean | undefined;
+  isFromCookie?:
+    | boolean
+    | undefined;
+  /**
+   * For a session that is valid for one target: the upstream of one of the app's routes, such as `api.berlin:8080`. Any
+   * other value selects the app's own upstream.
+   */
+  upstream?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7104,6 +7111,7 @@ function createBaseGetSessionRequest(): GetSessionRequest {
     published: "",
     wantsLatestMfa: undefined,
     isFromCookie: undefined,
+    upstream: undefined,
     _unknownFields: {},
   };
 }
@@ -7127,6 +7135,9 @@ export const GetSessionRequest: MessageFns<GetSessionRequest> = {
     }
     if (message.isFromCookie !== undefined) {
       writer.uint32(48).bool(message.isFromCookie);
+    }
+    if (message.upstream !== undefined) {
+      writer.uint32(58).string(message.upstream);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7200,6 +7211,14 @@ export const GetSessionRequest: MessageFns<GetSessionRequest> = {
             message.isFromCookie = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.upstream = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7231,6 +7250,7 @@ export const GetSessionRequest: MessageFns<GetSessionRequest> = {
     message.published = object.published ?? "";
     message.wantsLatestMfa = object.wantsLatestMfa ?? undefined;
     message.isFromCookie = object.isFromCookie ?? undefined;
+    message.upstream = object.upstream ?? undefined;
     return message;
   },
 };
