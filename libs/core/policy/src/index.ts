@@ -94,6 +94,17 @@ export {
 export type { NetworkPorts, TargetAlias } from './rules/network-access.ts';
 export { indexIdentityHeaders, listExposedApps } from './rules/identity-headers.ts';
 export type { ExposedApp } from './rules/identity-headers.ts';
+export { withRouteRules } from './rules/route-rules.ts';
+export {
+  encodeNamedApp,
+  findUpstream,
+  formatRoutes,
+  indexRoutes,
+  listAllUpstreams,
+  listNamedRoutes,
+  listUpstreams,
+  removeRouteAliases,
+} from './rules/routes.ts';
 export { listClosedUpstreams } from './rules/reservations.ts';
 export { isRestrictingRule, matchesTargetHost } from './rules/networks.ts';
 export { matchesPattern } from './rules/pattern.ts';

@@ -1,4 +1,5 @@
 import { formatTarget, listFirst, quoteShellWord, suggest } from '@xylem/base';
+import type { Target } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import type { Call } from '@xylem/operations/operation';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
@@ -273,7 +274,8 @@ export class AppService {
     return {
       host,
       url: formatAppUrl(host, settings.root ?? ''),
-      upstream: `${app.options?.trust === undefined ? '' : 'https://'}${formatTarget(app)}`,
+      upstream: formatUpstream(app),
+      routes: (app.options?.routes ?? []).map((route) => ({ path: route.path, upstream: formatUpstream(route) })),
       options: describeOptions(app),
       keys: publications.listAppKeys(host).flatMap(({ at, user, keys = [] }) =>
         keys.map(({ name, sinceMs, expiresAtMs, pathPrefix = '', sources = [], isCertificate, isPublic }) => {
@@ -290,6 +292,10 @@ export class AppService {
       ...(acme !== undefined && supplied.displacesAcme && { isAcmeDisplaced: true }),
     };
   }
+}
+
+function formatUpstream(upstream: Target & Pick<WebApp, 'options'>): string {
+  return `${upstream.options?.trust === undefined ? '' : 'https://'}${formatTarget(upstream)}`;
 }
 
 function toAppChange({ version, managedBy, lines, revokedKeys, warnings }: AppEdit): admin.AppChange {
@@ -342,7 +348,7 @@ function describeCertificate(
 /** Lists headers by name only, because their values may be secrets that auditors must not read. */
 function describeOptions(app: WebApp): admin.AppOption[] {
   const { options, title, signInTtlMs, plainIdentityHeaders, webdav, missingKeyStatus } = app;
-  const { trust, requestHeaders = {}, responseHeaders = {}, ...others } = options ?? {};
+  const { trust, routes: _routes, requestHeaders = {}, responseHeaders = {}, ...others } = options ?? {};
   const all = {
     title,
     signInTtl: signInTtlMs === undefined ? undefined : formatAccessDuration(signInTtlMs),

@@ -132,7 +132,7 @@ function toDenial(name: string, { subjects, untilMs }: Pick<Rule, 'subjects' | '
   return { name, effect: 'deny', subjects, leaves: [], targets: [], ...(untilMs !== undefined && { untilMs }) };
 }
 
-function withFreeNames(derived: readonly Rule[], written: readonly Rule[]): readonly Rule[] {
+export function withFreeNames(derived: readonly Rule[], written: readonly Rule[]): readonly Rule[] {
   const names = new Set(written.map(({ name }) => name));
   return derived.map((rule) => {
     const stem = rule.name.slice(0, MAX_NAME_STEM).replace(/[.-]+$/, '');
