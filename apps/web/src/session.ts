@@ -102,6 +102,8 @@ function reloadIfUserChanged(): boolean {
 /** Reloads the page if it shows a session that has been signed out in another tab, or while the page was cached. */
 export function reloadIfUserLeft(): void {
   if (reloadIfUserChanged() || !(session.value || hasNewLogin) || HOME in localStorage) return;
+  // A sign-out causes several storage events, and each further reload would cancel the one in progress.
+  hasNewLogin = false;
   session.value = null;
   location.reload();
 }

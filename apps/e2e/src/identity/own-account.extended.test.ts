@@ -89,8 +89,12 @@ describe('the own account', () => {
     await verify(computeTotp(await page.getByText(/^[A-Z2-7]{32}$/).innerText()));
     codes = await readCodes();
     assert.deepEqual([attempts, await page.getByRole('dialog').count()], [1, 1]);
+    let reloads = 0;
+    page.on('request', (request) => (reloads += Number(request.isNavigationRequest())));
     await signOutInAnotherTab();
     await page.getByText(RECOVERY_CODES).waitFor({ state: 'detached' });
+    await page.getByRole('button', { name: 'Sign in' }).waitFor();
+    assert.equal(reloads, 1);
   });
 
   test('a used recovery code is called that', async () => {
