@@ -10,6 +10,7 @@ export const CALLERS: Readonly<Record<(Operation | (typeof ROOT_PROXY_OPERATIONS
   anyone: 'anyone',
   user: 'users',
   agent: 'agents',
+  'agent-or-share': 'agents, including that of a running share',
   'user-or-agent': 'users, and agents for their own site',
   auditor: 'administrators and auditors',
   admin: 'administrators',

@@ -381,11 +381,14 @@ async function openSelfSigned(
   // With an external CA, browsers may already trust the root proxies' own certificates.
   const isUsed = settings.tls === undefined && settings.root !== undefined;
   const listAnnounced = (): string[] => addresses.mirrored.current.map((each) => parseHostPort(each)?.host ?? '');
+  const listShareNames = (): string[] => (activePolicy.rules.policy.sharing ?? []).map(({ domain }) => `*.${domain}`);
   const certificates = new SelfSignedCertificates({
     store,
     domain: settings.domain,
     names: () => (isUsed ? [...getWebUiHostNames(settings), ...listAnnounced()] : []),
-    apps: () => (isUsed && settings.acme === undefined ? listAppHosts(activePolicy) : []),
+    // No certificate is ever ordered for a share.
+    apps: () =>
+      isUsed ? [...listShareNames(), ...(settings.acme === undefined ? listAppHosts(activePolicy) : [])] : [],
     onProblem: (detail) => telemetry.log.warn(EVENT.pageCertificateFailed, { detail }),
   });
   closers.push(

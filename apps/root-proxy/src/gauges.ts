@@ -30,11 +30,13 @@ interface TunnelCount {
 
 /** Registers the metrics that are read from the root proxy's state at each scrape. */
 export function registerProxyGauges(metrics: Metrics, { tunnelServer, dials, link, relays }: GaugeSources): void {
-  metrics.observe(METRIC.tunnels, () => withEmptyStates(countTunnels(tunnelServer.status().tunnels)));
+  metrics.observe(METRIC.tunnels, () => withEmptyStates(countTunnels(tunnelServer.listMachineTunnels())));
   // A root proxy reports only series that have a leaf label and a value above 0; the zeros come from the registries. An
   // alert on `max by (leaf) (xylem_claims) == 0` therefore fires only for a site without an agent.
   metrics.observe(METRIC.claims, () =>
-    countTunnels(tunnelServer.status().tunnels.filter(({ state }) => state === 'claimed' || state === 'provisional')),
+    countTunnels(
+      tunnelServer.listMachineTunnels().filter(({ state }) => state === 'claimed' || state === 'provisional'),
+    ),
   );
   metrics.observe(METRIC.claimsUnrecorded, () => tunnelServer.status().unrecorded);
   metrics.observe(METRIC.relayedTunnels, () => tunnelServer.relayedTunnels + relays.tunnels);

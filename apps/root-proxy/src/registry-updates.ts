@@ -7,6 +7,7 @@ import type { StreamPeer } from '@xylem/connection';
 import type { TransportSelector } from '@xylem/net';
 import { isRootRevocationName } from '@xylem/pki';
 import type { RevocationRecord } from '@xylem/pki';
+import { isShareSite } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { DialRouter } from './routing/router.ts';
 import type { MtlsAcceptor } from './listener/mtls-acceptor.ts';
@@ -167,6 +168,7 @@ export class RegistryUpdateHandler implements SessionHost {
     const nowMs = Date.now();
     this.#leafPolicyChanges.record(session, update);
     const isPolicyNew = authorizer.update(update);
+    this.#sharesChanged(authorizer.updateShares(update));
     // Renew signed statements as soon as the trust bundle changes. Seconds after a root CA stops signing, agents may
     // stop trusting that CA and reject the statements that it signed.
     const isTrustNew = update.trust !== (this.#trust ?? update.trust);
@@ -177,6 +179,8 @@ export class RegistryUpdateHandler implements SessionHost {
     if (isRootNews) tunnelServer.leafPolicies.renewAll(EVERY_LEAF);
     else if (isPolicyNew) tunnelServer.leafPolicies.renewAll(this.#leafPolicyChanges.findAffected());
     if (isPolicyNew) {
+      // The comparison of leaf policies does not know the groups that shares admit.
+      tunnelServer.leafPolicies.renewAll(isShareSite);
       sessions.dropOutdated();
       this.#awaitExpiry(authorizer.findNextExpiry(nowMs));
       published.update(authorizer.served.published);
@@ -185,6 +189,17 @@ export class RegistryUpdateHandler implements SessionHost {
     }
     tls.trustChanged(Number(update.trustGeneration));
     this.#deps.security.firstUpdate.resolve();
+  }
+
+  /** Closes what the shares at these sites no longer allow, whatever `cutOpenConnections` says. */
+  #sharesChanged(sites: ReadonlySet<string>): void {
+    if (sites.size === 0) return;
+    const { tunnelServer, dials, published, security } = this.#deps;
+    const { served } = security.authorizer;
+    dials.closeDenied((leaf) => sites.has(leaf));
+    published.update(served.published);
+    for (const site of sites) if (!served.shares.bySite.has(site)) tunnelServer.endShare(site);
+    tunnelServer.leafPolicies.renewAll((leaf) => sites.has(leaf) && served.shares.bySite.has(leaf));
   }
 
   /** Handles a label change like a policy change, but only for the leaf clusters whose rules are affected. */

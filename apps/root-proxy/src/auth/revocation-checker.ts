@@ -136,6 +136,7 @@ export class RevocationChecker {
 
   #findOwn(uri: string, issuedAtMs: number): RevocationRecord | undefined {
     const identity = parseIdentity([uri], this.#domain);
+    if (identity.kind === 'share') return this.#revocations.find(`user/${identity.user}`, issuedAtMs);
     if (identity.kind !== 'delegate') return this.#revocations.find(uri.slice(this.#prefix.length), issuedAtMs);
     const { user, delegation } = identity;
     return (

@@ -1,6 +1,6 @@
 /** Builds the listeners and protocol servers that accept client connections. No port is bound here. */
 import { formatTarget, PreAuthLimiter } from '@xylem/base';
-import { parseIdentity, isLogin } from '@xylem/pki';
+import { parseIdentity } from '@xylem/pki';
 import { EVENT } from '@xylem/service';
 import { GrpcServer } from '@xylem/grpc';
 import type { ServerFault } from '@xylem/grpc';
@@ -113,7 +113,7 @@ function makeServers(
   });
   const publicServer = new GrpcServer({
     ...base('public'),
-    endsWithCertificate: (certificate) => isLogin(parseIdentity(certificate.uris, config.domain)),
+    endsWithCertificate: (certificate) => 'user' in parseIdentity(certificate.uris, config.domain),
     maxAnswerBytes: MAX_ANSWER_BYTES,
     takesPayload: true,
     services: methods.public,

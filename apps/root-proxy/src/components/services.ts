@@ -25,6 +25,7 @@ import type { ExecutableCatalog } from '@xylem/service/executables';
 import type { ProxyFeature, FeatureHost } from '@xylem/proxy/feature';
 import { CLIENT_TIMEOUT_MS } from '../net/client-timeout.ts';
 import { startFeatures } from '../features.ts';
+import { RequestLogSender } from '../tunnels/request-log.ts';
 import type { BuildContext } from './context.ts';
 import type { TunnelCore } from './tunnel-core.ts';
 import type { RoleGuard } from '@xylem/proxy/operations/callers';
@@ -131,6 +132,7 @@ function buildWebServices(
     sessions,
     authorizer,
     onFault,
+    requestLog: new RequestLogSender(leaves),
     isServedHere: link.isSiteProxy ? (target) => isServedHere(target, leaves, link) : undefined,
     listServerAddresses: () => {
       const { addressStatement = '' } = splitStatement(link.view()?.snapshot().statement ?? '');

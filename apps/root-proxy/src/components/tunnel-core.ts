@@ -54,7 +54,7 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
   const onTraffic = history.addTraffic.bind(history);
   const tunnelServer = new TunnelServer(
     { proxy, software: SOFTWARE, liveness, maxTunnels, attachTimeoutMs },
-    { runner, lanePool, leaves, recorder, tracing: telemetry.tracing, link, revoked: security.revoked },
+    { runner, lanePool, leaves, recorder, tracing: telemetry.tracing, link, revoked, shares: authorizer.served.shares },
   );
   const findOffline = tunnelServer.inventory.findOffline.bind(tunnelServer.inventory);
   const routes = { tunnels: leaves, runner, peers, lanePool, findOffline };

@@ -29,7 +29,7 @@ export function createRenewalQuota(): RateQuota {
 
 export const AGENT_OPERATIONS: readonly Operation<AgentServices>[] = [
   streamOperation(TunnelService.attach, {
-    caller: 'agent',
+    caller: 'agent-or-share',
     handle: (stream, { tunnelServer, caller }) => tunnelServer.attach(stream, caller),
   }),
   operation(TunnelService.probeIdle, {

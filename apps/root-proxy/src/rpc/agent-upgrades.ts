@@ -15,6 +15,7 @@ import type { upgrade } from '@xylem/wire/upgrade';
 import { now } from '@xylem/proxy/clock';
 import type { PeerPool } from '../peers/peers.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
+import { isShareSite } from '@xylem/policy';
 import { operation } from '@xylem/proxy/operations/operation';
 import type { Operation } from '@xylem/proxy/operations/operation';
 import { callPeers } from '../peers/peers.ts';
@@ -93,6 +94,7 @@ export async function describeAgents(
 /** Returns the newest tunnel of `leaf/agent`. An older one may belong to a process that has since been replaced. */
 function findTunnel({ leaves }: UpgradeServices, name: string): Tunnel | undefined {
   const [leaf = '', agent] = name.split('/');
+  if (isShareSite(leaf)) return undefined;
   return [...(leaves.get(leaf) ?? [])].findLast(({ hello }) => hello.agent === agent);
 }
 

@@ -41,7 +41,7 @@ export interface RelayedStream {
 
 interface ServedLane {
   readonly peer: StreamPeer;
-  readonly kind: 'agent' | 'user' | 'proxy';
+  readonly kind: 'agent' | 'share' | 'user' | 'proxy';
   readonly life: SessionLifetime;
 }
 
@@ -144,7 +144,7 @@ export class ProxyLaneServer {
       return undefined;
     }
     this.#keep(lane, peer, holder.kind === 'delegate' ? 'user' : holder.kind);
-    if (holder.kind !== 'agent') return this.#serveDials(lane, peer, holder);
+    if (holder.kind !== 'agent' && holder.kind !== 'share') return this.#serveDials(lane, peer, holder);
     lanePool.opened(holder.leaf, holder.agent, lane, via);
     return undefined;
   }
@@ -178,7 +178,7 @@ export class ProxyLaneServer {
   /** Fails the lanes of users and peers, so that their connections resume through another root proxy. */
   leave(): void {
     for (const [lane, { kind }] of this.#served) {
-      if (kind !== 'agent') lane.fail('tunnel-lost', 'the root proxy is shutting down');
+      if (kind === 'user' || kind === 'proxy') lane.fail('tunnel-lost', 'the root proxy is shutting down');
     }
   }
 
@@ -201,7 +201,8 @@ export class ProxyLaneServer {
       destroy: (isExpired: boolean) =>
         lane.fail(isExpired || this.#deps.revoked.isDistrusted(peer) ? 'tunnel-lost' : 'denied', peer.ending ?? ''),
     };
-    const life = new SessionLifetime(peer, ending, { ...this.#deps.lifetime, endsWithCertificate: kind === 'user' });
+    const endsWithCertificate = kind === 'user' || kind === 'share';
+    const life = new SessionLifetime(peer, ending, { ...this.#deps.lifetime, endsWithCertificate });
     this.#served.set(lane, { peer, kind, life });
     if (kind === 'user') lane.heartbeatFields = () => ({ nextRegionMs: this.#deps.peers.nextRegionMs });
     if (kind === 'user') this.#beats ??= setInterval(() => this.#beat(), BEAT_MS).unref();

@@ -97,8 +97,8 @@ export class DeploymentOverview {
     const { tunnelServer, dials, link } = this.#deps;
     const web = this.#deps.describeWebFiles();
     const tunnels = tunnelServer
-      .status()
-      .tunnels.flatMap((status) => (leaf === '' || status.leaf === leaf ? this.#tunnelStatus(status) : []));
+      .listMachineTunnels()
+      .flatMap((status) => (leaf === '' || status.leaf === leaf ? this.#tunnelStatus(status) : []));
     return {
       proxy: this.#ownRecord(link.view()),
       answered: true,

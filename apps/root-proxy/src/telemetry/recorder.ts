@@ -4,6 +4,7 @@ import type { ClaimResponse, RecordRequest, ReleaseRequest } from '@xylem/discov
 import { publicationLoginId } from '@xylem/api';
 import type { AuditLog } from '@xylem/audit';
 import type { ServerFault } from '@xylem/grpc';
+import { isShareSite } from '@xylem/policy';
 import { ATTRIBUTE, EVENT, SPAN } from '@xylem/service';
 import type { SpanHandle, Telemetry, Tracing } from '@xylem/service';
 import type { ConnectionResult, DialOutcome } from '@xylem/connection';
@@ -75,8 +76,9 @@ export class ProxyRecorder {
   tunnelRefused(source: string, identity: string, cause: string, detail: string): void {
     this.#telemetry.log.warn(EVENT.tunnelRefused, { source, agent: identity, cause, detail });
     this.#counters.claimDecisions.add({ result: `refused-${cause}` });
-    if (cause !== 'denied') return;
     const [leaf = '', agent = ''] = identity.split('/');
+    // A share's agent retries until it learns that its share has ended.
+    if (cause !== 'denied' || isShareSite(leaf)) return;
     const details = { source, detail, rule: CROSS_TENANT };
     const actor = `leaf/${leaf}/agent/${agent}`;
     this.#audit.record({ kind: 'request.denied', actor, subject: 'attach', outcome: 'denied', details });
@@ -125,6 +127,7 @@ export class ProxyRecorder {
     this.#telemetry.log.info(EVENT.claimRecorded, { ...tunnelFields(tunnel), token: Number(token) });
     this.#endAttach(tunnel);
     const { leaf, agent } = tunnel;
+    if (isShareSite(leaf)) return;
     const actor = `leaf/${leaf}/agent/${agent}`;
     const details = { token: String(token) };
     this.#audit.record({ kind: 'claim.granted', actor, subject: leaf, outcome: 'done', details });
@@ -170,6 +173,7 @@ export class ProxyRecorder {
     this.#claimRequests.delete(answer.request);
     if (answer.type === 'claimReleased') {
       this.#telemetry.log.info(EVENT.claimReleased, { leaf });
+      if (isShareSite(leaf)) return;
       this.#audit.record({ kind: 'claim.released', actor: `leaf/${leaf}`, subject: leaf, outcome: 'done' });
     } else if (answer.type === 'claimRecorded') {
       this.#counters.claimRecordSeconds.record((now() - sentAt) / 1_000);
@@ -192,7 +196,8 @@ export class ProxyRecorder {
     if (order.hops === 0) this.#counters.dials.add(outcome);
     if (order.hops === 0 && outcome === 'connected') this.#counters.dialSeconds.record({ outcome }, durationMs / 1_000);
     if (outcome === 'connected') this.onConnected?.(order.leaf);
-    if (outcome === 'overloaded' && order.hops === 0) this.overloads.record(order.leaf, detail);
+    if (outcome === 'overloaded' && order.hops === 0 && !isShareSite(order.leaf))
+      this.overloads.record(order.leaf, detail);
     if (way.kind === 'peer') this.#counters.peerForwards.add(outcome);
     const fields = {
       ...dialFields(order),

@@ -7,6 +7,7 @@ import { now } from '@xylem/proxy/clock';
 import { extractHost, isLoopback } from '@xylem/proxy/net/clients';
 import type { RegistryChannel } from '../registry/registry-channel.ts';
 import type { AcceptedHello } from './hello.ts';
+import { isShareSite } from '@xylem/policy';
 import type { AgentOffer } from '@xylem/policy';
 import { InventoryCopy } from './inventory-copy.ts';
 import type { TunnelEnd } from '../telemetry/events.ts';
@@ -132,6 +133,7 @@ export class AgentInventory {
    * root proxy saw the agent disconnect.
    */
   async findOffline({ leaf, node, port }: Target): Promise<{ agent: string; hasLeft: boolean } | undefined> {
+    if (isShareSite(leaf)) return undefined;
     if (!this.#lookups.has(leaf)) {
       this.#lookups.set(
         leaf,
@@ -162,6 +164,7 @@ export class AgentInventory {
     if (due.hello.isOfferDeferred === true) return;
     // A tunnel to a site proxy does not make an agent count as connected.
     if (this.#deps.link.isSiteProxy === true) return;
+    if (isShareSite(due.hello.leaf)) return;
     const key = keyOf(due.hello);
     if (this.#pending.size >= MAX_DUE && !this.#pending.has(key)) return;
     this.#pending.set(key, due);

@@ -72,7 +72,7 @@ export type HelloCheck =
  */
 export function checkAgentHello(
   hello: wire.AgentHello,
-  identity: Extract<Identity, { kind: 'agent' }>,
+  identity: Extract<Identity, { kind: 'agent' | 'share' }>,
   self: string,
 ): HelloCheck {
   const version = Math.min(hello.maxVersion, PROTOCOL.highest);

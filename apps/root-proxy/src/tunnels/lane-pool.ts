@@ -3,6 +3,7 @@ import type { Lane } from '@xylem/connection';
 import type { Peer } from '../peers/peer.ts';
 import type { PeerPool } from '../peers/peers.ts';
 import { AgentLaneWatch } from './lane-watch.ts';
+import { isShareSite } from '@xylem/policy';
 import type { Tunnel } from './tunnel.ts';
 
 interface Agent {
@@ -167,7 +168,7 @@ export class AgentLanePool {
     const details: string[] = [];
     for (const [name, { tunnels }] of this.#agents) {
       const failure = tunnels.at(-1)?.laneFailure;
-      if (failure === undefined || performance.now() - failure.at > FAILURES.ms) continue;
+      if (failure === undefined || isShareSite(name) || performance.now() - failure.at > FAILURES.ms) continue;
       const detail = `agent ${name} has a tunnel, but could not open a connection for a user: ${failure.detail}`;
       if (details.push(detail) === FAILURES.agents) break;
     }

@@ -1,4 +1,5 @@
 import { BoundedMap } from '@xylem/base/bounded-map';
+import { isShareSite } from '@xylem/policy';
 import type { access } from '@xylem/wire/access';
 import type { Tunnel } from './tunnel.ts';
 
@@ -40,6 +41,7 @@ export class MachineHistory {
   /** Records that the agent is connected now, with the latest round-trip time of its tunnel. */
   observe(tunnel: ObservedTunnel): void {
     const { hello, peer, roundTripMs } = tunnel;
+    if (isShareSite(hello.leaf)) return;
     const record = this.#recordOf(tunnel);
     record.seenAtMs = this.#unixMs();
     record.software = hello.software;
@@ -49,7 +51,7 @@ export class MachineHistory {
   }
 
   addTraffic(tunnel: ObservedTunnel, upBytes: number, downBytes: number): void {
-    this.#add(this.#recordOf(tunnel), [upBytes, downBytes, 0, 0]);
+    if (!isShareSite(tunnel.hello.leaf)) this.#add(this.#recordOf(tunnel), [upBytes, downBytes, 0, 0]);
   }
 
   /** Returns what is known about an agent. Minutes without a measurement have no sample. */

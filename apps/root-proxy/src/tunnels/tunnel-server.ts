@@ -16,7 +16,9 @@ import { StatusError } from '@xylem/grpc';
 import { MemoryCharge, hasMemoryForTunnel, tunnelChargeBytes } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import { DISTRUSTED_CODE } from '@xylem/pki';
-import type { Identity } from '@xylem/pki';
+import { isShareSite } from '@xylem/policy';
+import type { RunningShares } from '@xylem/proxy/auth/running-shares';
+import type { Caller } from '@xylem/proxy/operations/callers';
 import type { Tracing } from '@xylem/service';
 import { carry } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
@@ -56,6 +58,7 @@ export interface TunnelServerDeps {
   readonly tracing: Tracing;
   readonly link: RegistryChannel;
   readonly revoked: Pick<RevocationChecker, 'isDistrusted'>;
+  readonly shares: Pick<RunningShares, 'bySite' | 'awaitStart'>;
 }
 
 /** Events of the tunnel server. Listeners run synchronously. */
@@ -83,11 +86,14 @@ const REASON_OF_CLOSE: Readonly<Record<RootCloseReason, carry.Reason>> = {
  */
 const CONTESTED_MS = 60_000;
 const HELLO_TIMEOUT_MS = 5_000;
+/** How long a share's agent waits for the registry to announce its share here. */
+const SHARE_WAIT_MS = 2_000;
+const SHARE_ENDED = 'the share is not running';
 /** Time allowed for final messages between the end of Attach and closing its connection. */
 const LAST_MESSAGES_MS = 1_000;
 /** Maximum number of open NAT probes. Each uses a file descriptor. */
 const MAX_IDLE_PROBES = 2_048;
-const RETRY_AFTER_MS = { draining: 1_000, overloaded: 20_000, refused: 5_000 } as const;
+const RETRY_AFTER_MS = { draining: 1_000, overloaded: 20_000, refused: 5_000, share: 1_000 } as const;
 
 /** Accepts tunnels from agents, reports the tunnels to ProxyRunner, and sends ProxyRunner's decisions to the agents. */
 export class TunnelServer extends EventEmitter<TunnelServerEvents> implements TunnelHost, TunnelObserver {
@@ -127,6 +133,11 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
 
   status(): RootStatus {
     return this.#runner.claims.status();
+  }
+
+  /** Lists the tunnels that status reports and metrics show. A share is not a machine, so its tunnels are left out. */
+  listMachineTunnels(): RootStatus['tunnels'] {
+    return this.status().tunnels.filter(({ leaf }) => !isShareSite(leaf));
   }
 
   tunnel(id: string): Tunnel | undefined {
@@ -200,6 +211,11 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
       if (isSelected(tunnel) && !tunnel.isDraining) tunnel.goodbye(Reason.REASON_TUNNEL_LOST, 'unready', detail);
   }
 
+  /** Closes the tunnels of a share that has ended, and with them its connections. */
+  endShare(site: string): void {
+    for (const tunnel of [...(this.#leaves.get(site) ?? [])]) tunnel.goodbye(Reason.REASON_DENIED, 'cut', SHARE_ENDED);
+  }
+
   /** Closes every tunnel with a GOODBYE message. */
   stop(): void {
     this.#idleProbes.cancelAll();
@@ -222,7 +238,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
   }
 
   /** Serves a connection's only Attach stream, and closes the connection when the stream ends. */
-  async attach(stream: ControlStream, identity: Extract<Identity, { kind: 'agent' }>): Promise<void> {
+  async attach(stream: ControlStream, identity: Caller<'agent-or-share'>): Promise<void> {
     const connection = this.#expected.get(stream.peer);
     if (connection === undefined)
       throw new StatusError(
@@ -252,16 +268,17 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     }
   }
 
-  async #serve(
-    stream: ControlStream,
-    identity: Extract<Identity, { kind: 'agent' }>,
-    connection: TunnelConnection,
-  ): Promise<void> {
+  async #serve(stream: ControlStream, identity: Caller<'agent-or-share'>, connection: TunnelConnection): Promise<void> {
     const messages = stream[Symbol.asyncIterator]();
     const hello = await this.#awaitHello(stream, messages);
     const check = checkAgentHello(hello, identity, this.#options.proxy);
     if (!check.ok)
       return this.#refuse(stream, identity, check.refusal.reason, check.refusal.detail, RETRY_AFTER_MS.refused);
+    if (identity.kind === 'share') {
+      await this.#deps.shares.awaitStart(identity.leaf, SHARE_WAIT_MS);
+      if (this.#deps.shares.bySite.get(identity.leaf)?.user !== identity.user)
+        return this.#refuse(stream, identity, Reason.REASON_DENIED, SHARE_ENDED, RETRY_AFTER_MS.share);
+    }
     const unwelcome = this.#checkAdmission(check.hello);
     if (unwelcome !== undefined) return this.#refuse(stream, identity, ...unwelcome);
     await this.#welcome(stream, check.hello, connection).run(messages);
@@ -306,7 +323,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
 
   #refuse(
     stream: ControlStream,
-    identity: Extract<Identity, { kind: 'agent' }>,
+    identity: Caller<'agent-or-share'>,
     reason: carry.Reason,
     detail: string,
     retryAfterMs: number,

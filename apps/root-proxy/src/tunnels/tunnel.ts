@@ -96,6 +96,8 @@ export class Tunnel implements PingHost {
   isDraining = false;
   /** Whether the agent's latest answer to a dial said that it is far from its limits. Older agents never say so. */
   hasRoom = true;
+  /** Whether messages are queuing up, because the agent's link is slow. */
+  isBacklogged = false;
   /** Until this time, the status reports that another running agent has the same name as this tunnel's agent. */
   contestedUntil = 0;
   /** Why the agent could not open a lane, unless it has opened one since. */
@@ -161,7 +163,9 @@ export class Tunnel implements PingHost {
 
   send(kind: NonNullable<wire.AttachResponse['kind']>): void {
     this.idleTraffic.countMessage();
-    if (!this.#ended) this.#stream.send({ kind });
+    if (this.#ended || this.#stream.send({ kind }) || this.isBacklogged) return;
+    this.isBacklogged = true;
+    void this.#stream.drained().then(() => (this.isBacklogged = false));
   }
 
   /** Number of open connections and pending dials that use this tunnel. */

@@ -223,14 +223,16 @@ export function describeAuditEvent(
     return [actor, 'was refused a certificate renewal', ''];
   if (kind === 'access.expired' && line.details['wasApproved'] === false)
     return [actor, 'got no decision on the request for', line.subject];
+  // The name of a share's site tells a reader nothing.
+  const named = (kind.startsWith('dial.') ? line.details['share']?.toString() : undefined) ?? line.subject;
   if (kind === 'dial.allowed' && outcome === 'done' && line.details['resumed'] === true)
-    return [actor, 'resumed the connection to', line.subject];
+    return [actor, 'resumed the connection to', named];
   const action = WORDING[kind]?.[outcome];
   if (action === undefined) return [actor, `${kind} (${outcome})`, shortened(line.subject)];
   const requester = kind.startsWith('access.') ? (line.details['requester'] ?? actor) : actor;
   if (requester !== actor) return [actor, action, `${line.subject} for ${requester}`];
   // For a claim, show the root proxy as the subject, because the actor already includes the site.
-  const subject = kind.startsWith('claim.') ? instance : shortened(line.subject);
+  const subject = kind.startsWith('claim.') ? instance : shortened(named);
   return [actor, action, WITHOUT_SUBJECT.has(kind) ? '' : subject];
 }
 

@@ -45,6 +45,8 @@ export interface HttpExchange {
   readonly connection: object;
   /** Aborted when the client disconnects or cancels before the response is complete. */
   readonly signal: AbortSignal;
+  /** Called just before the final response, a 101 response or an error is sent. */
+  onResponse?: ((head: Pick<ResponseHead, 'status' | 'headers'>) => void) | undefined;
   /** Sends an interim (1xx) response, if the client can receive one. */
   inform(head: ResponseHead): void;
   /** Sends the final response. Rejects if the body fails; the caller must then call `fail`. */

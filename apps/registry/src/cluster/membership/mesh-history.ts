@@ -1,4 +1,5 @@
 import type { ViewTransition } from '@xylem/discovery';
+import { isShareSite } from '@xylem/policy';
 import type { access } from '@xylem/wire/access';
 
 /** The limit applies separately to entries about root proxies and to entries about claims. */
@@ -67,6 +68,7 @@ export class MeshHistory {
         this.#proxyChanged(kind, proxy, moment);
         continue;
       }
+      if (isShareSite(transition.leaf)) continue;
       const key = `${transition.leaf}/${proxy}`;
       const claim = { proxy, machine: `${transition.leaf}/${transition.agent}`, ...moment };
       if (kind === 'claimed') this.#claimed(key, claim);

@@ -11,6 +11,7 @@ import {
   encodeRecord,
   identityKey,
 } from '@xylem/pki';
+import { isShareSite } from '@xylem/policy';
 import type { RegistryStore } from '../../store/registry-store.ts';
 
 /** A marker key that exists for as long as a certificate from before the last restore can be valid. */
@@ -61,7 +62,8 @@ export function scanClaimsAfterRestore(store: RegistryStore): () => void {
     if (store.mirror.get(RECENT_RESTORE_KEY) === undefined) return;
     const seen = (await store.list(`${MEMBERSHIP_PREFIX}claims/`, decodeClaim)).flatMap(({ key, record }) => {
       const parsed = parseKey(key);
-      return parsed.kind === 'claim' && record !== undefined ? `leaf/${parsed.claim.leaf}/agent/${record.agent}` : [];
+      if (parsed.kind !== 'claim' || record === undefined || isShareSite(parsed.claim.leaf)) return [];
+      return `leaf/${parsed.claim.leaf}/agent/${record.agent}`;
     });
     await recordUnknownAgents(store, seen);
   };

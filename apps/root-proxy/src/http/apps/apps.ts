@@ -6,7 +6,7 @@ import type { Target } from '@xylem/base';
 import { availableMemoryBytes } from '@xylem/connection';
 import { HttpForwarder, Http2Exchange } from '@xylem/http-proxy';
 import type { HttpExchange, UpstreamRoute } from '@xylem/http-proxy';
-import { isWildcard } from '@xylem/policy';
+import { isShareSite, isWildcard } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
 import { checkSecondFactor } from '@xylem/proxy/auth/mfa-check';
 import type { UserPrincipal } from '@xylem/proxy/auth/principal';
@@ -67,6 +67,8 @@ import { upstreamTlsFor } from './upstream-tls.ts';
 import type { UpstreamTlsDeps } from './upstream-tls.ts';
 import { KeyAuthenticator, isShareLink } from './key-authenticator.ts';
 import { addManifestCredentials } from './manifest-links.ts';
+import { NO_SHARE, SHARE_WAIT_MS, rewordForShare, watchRequest } from './shares.ts';
+import type { RequestLogSender } from '../../tunnels/request-log.ts';
 
 export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
   readonly dials: Pick<DialRouter, 'dial' | 'setPooled'>;
@@ -76,6 +78,7 @@ export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
     'served' | 'mayDial' | 'mfaRequirement' | 'hasMfaRule' | 'epoch' | 'cutsOpenConnections' | 'version'
   >;
   readonly audit: Pick<AuditLog, 'record'>;
+  readonly requestLog: Pick<RequestLogSender, 'add'>;
   /** Set for a site proxy, to which the apps that it leaves to the server are unknown. */
   readonly isServedHere?: ((target: Target) => boolean) | undefined;
   /** Returns the other host names, with or without a port, that are known to be the server's. */
@@ -146,7 +149,15 @@ export class WebAppProxy {
     const found = authorizer.served.findApp(name);
     if (found !== undefined && isWildcard(found.key) && this.#isServerAddress(name)) return false;
     const target = found?.app ?? this.#publishedAt(name);
-    return name !== normalizeHost(browsers.page) && target !== undefined && isServedHere?.(target) !== false;
+    if (target === undefined) return this.#isVacantShare(name);
+    return name !== normalizeHost(browsers.page) && isServedHere?.(target) !== false;
+  }
+
+  /** Reports whether a host name is reserved for a share that is not running. The web UI must not answer there. */
+  #isVacantShare(name: string): boolean {
+    const { browsers, authorizer, isServedHere } = this.#deps;
+    const isVacant = isServedHere === undefined && authorizer.served.isVacantShare(name);
+    return isVacant && name !== normalizeHost(browsers.page) && !this.#isServerAddress(name);
   }
 
   /**
@@ -251,6 +262,14 @@ export class WebAppProxy {
   ): Promise<void> {
     let request: AppRequest | undefined;
     let client: AppClient | undefined;
+    const [host, { shares }] = [normalizeHost(exchange.headers.host ?? ''), this.#deps.authorizer.served];
+    if (this.#isVacantShare(host)) await shares.awaitStart(host, SHARE_WAIT_MS);
+    if (this.#isVacantShare(host)) return exchange.fail(explainToBrowser(exchange, NO_SHARE));
+    const site = shares.byHost.get(host)?.leaf;
+    if (site !== undefined) {
+      const describeVisitor = () => ({ user: client?.user ?? '', admittedBy: (client && request?.authMethod) ?? '' });
+      watchRequest(exchange, describeVisitor, (logged) => this.#deps.requestLog.add(site, logged));
+    }
     try {
       request = this.#resolve(exchange, source, isTls, connection);
       this.#keys.assertSource(request, request.publications[0]?.sources);
@@ -371,7 +390,7 @@ export class WebAppProxy {
     const { exchange, authMethod, host, path } = request;
     // Chromium's WebSockets have no `Sec-Fetch-*` headers, but do have the cookie.
     const isBrowser = !isFromProgram(exchange) || readAppCookie(request) !== '';
-    const isGuest = authMethod === 'key' && isBrowser && this.#deps.authorizer.served.apps.has(host);
+    const isGuest = authMethod === 'key' && isBrowser && this.#deps.authorizer.served.findApp(host) !== undefined;
     const person = isGuest ? GUEST : owner;
     return person === undefined ? undefined : new CookieOwners(person, exchange.headers.cookie, path);
   }
@@ -476,10 +495,11 @@ export class WebAppProxy {
       const { host: app, source } = request;
       this.#deps.onFailure({ app, to: formatTarget(request.app), user, source, status, cause, detail });
     }
-    const reply = { ...failure, headers: addCorsHeaders(failure.headers, request) };
+    const worded = isShareSite(request.app.leaf) ? rewordForShare(failure, request.app.port) : failure;
+    const reply = { ...worded, headers: addCorsHeaders(failure.headers, request) };
     const { authMethod, host, path } = request;
     const origin = formatOrigin(request.scheme, this.#deps.browsers.page);
-    const maySignIn = authMethod === 'key' && origin !== '' && this.#deps.authorizer.served.apps.has(host);
+    const maySignIn = authMethod === 'key' && origin !== '' && this.#deps.authorizer.served.findApp(host) !== undefined;
     const signIn = maySignIn
       ? `${origin}/open/${host}#${encodeURIComponent(exchange.method === 'GET' ? path : '/')}`
       : undefined;

@@ -2,7 +2,7 @@
 import { quoteShellWord } from '@xylem/base';
 import { headerTokens, headerValues, withHeader, withoutHeaders } from '@xylem/http-proxy';
 import type { HeaderList } from '@xylem/http-proxy';
-import { hasOwnScheme } from '@xylem/policy';
+import { hasOwnScheme, isShareSite } from '@xylem/policy';
 import { readAuthorizationKey } from '../../published/keys.ts';
 import { findPageTarget, isEmbedding, isFormPost, mayLoadTab, readOrigin } from './fetch-metadata.ts';
 import { isPublicOrigin } from './redirects.ts';
@@ -77,7 +77,8 @@ export function removeFrameValidators(headers: HeaderList, request: AppRequest):
 }
 
 /** Returns the one setting that would admit a refused request, or says why there is none. */
-export function explainCrossSiteRefusal({ key, path, exchange }: AppRequest): string {
+export function explainCrossSiteRefusal({ app, key, path, exchange }: AppRequest): string {
+  if (isShareSite(app.leaf)) return 'Other websites can call a share only if it is public.';
   const origin = readOrigin(exchange) ?? '';
   const { referer = '', 'sec-fetch-site': site } = exchange.headers;
   // Replace unsafe values with placeholders: another website controls the origin and path, and an administrator may

@@ -4,7 +4,7 @@ import { findPageTarget } from './fetch-metadata.ts';
 import { escapeHtml, renderPage } from './pages.ts';
 
 type Request = Pick<HttpExchange, 'method' | 'headers'>;
-type Failure = ErrorReply & { readonly cause: string };
+type Failure = ErrorReply & { readonly cause: string; readonly isForVisitors?: true };
 
 interface PageContext {
   /** The app's title or host name. */
@@ -27,6 +27,7 @@ export function showsPage(request: Request): boolean {
 /** Returns a heading, and advice if the failure's own text is written for administrators. */
 function describeFailure({ status, cause }: Failure, name: string): readonly [heading: string, advice?: string] {
   if (cause === 'removed' || status === 421) return ['There is no such app', ASK];
+  if (cause === 'no-share') return ['Nothing is shared here right now'];
   if (cause === 'denied')
     return [`You do not have access to ${name}`, 'Ask the person who runs it to give you access.'];
   if (status === 429) return ['Too many attempts'];
@@ -39,7 +40,8 @@ export function explainToBrowser(request: Request, failure: Failure, context?: P
   const { status, text, headers } = failure;
   if (status < 400 || !showsPage(request)) return failure;
   const { name, home, signIn } = context ?? { name: 'This app', home: '' };
-  const [title, advice] = describeFailure(failure, name);
+  const [title, general] = describeFailure(failure, name);
+  const advice = failure.isForVisitors ? undefined : general;
   // A link would turn a form into a GET, and the web UI cannot be shown in a frame.
   const links = [
     status >= 500 && request.method === 'GET' ? '<a href="">Try again</a>' : '',

@@ -12,6 +12,8 @@ export interface AppFailure extends ErrorReply {
   readonly cause: string;
   /** One line for the log. */
   readonly detail: string;
+  /** Set if `text` tells a visitor what to do, so that a page shows it in place of general advice. */
+  readonly isForVisitors?: true;
 }
 
 const IN_POLICY = "in the app's entry in the policy";

@@ -42,7 +42,9 @@ function nameApp({ request, response }: WebCall, { apps, authorizer }: AppServic
   const isStray = authorizer.served.apps.size > 0 && apps.classifyStrayHost(request.headers.host) !== undefined;
   const { origin = '', 'sec-fetch-site': site } = request.headers;
   const mayBeSignedIn = site !== 'same-site' || splitCookies(request.headers).own !== '';
-  const cors = authorizer.served.apps.has(URL.parse(origin)?.hostname ?? '')
+  const cors = [authorizer.served.apps, authorizer.served.shares.byHost].some((hosts) =>
+    hosts.has(URL.parse(origin)?.hostname ?? ''),
+  )
     ? { 'Access-Control-Allow-Origin': origin, 'Access-Control-Allow-Credentials': 'true' }
     : undefined;
   const title = authorizer.served.findApp(host)?.app.title;

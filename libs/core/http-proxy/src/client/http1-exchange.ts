@@ -25,6 +25,7 @@ export class Http1Exchange implements HttpExchange {
   readonly isMultiplexingBrowser = false;
   readonly connection: Duplex;
   readonly signal: AbortSignal;
+  onResponse: HttpExchange['onResponse'];
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
 
@@ -61,6 +62,7 @@ export class Http1Exchange implements HttpExchange {
     if (this.#request.httpVersion === '1.0') response.useChunkedEncodingByDefault = false;
     response.sendDate = false;
     const sent = protectDisposition(isChunked ? headers : withoutHeaders(headers, 'trailer'));
+    this.onResponse?.({ status, headers });
     response.writeHead(status, reason ?? STATUS_CODES[status] ?? '', sent.flat());
     if (body !== undefined) {
       // Send the head now, because the body may follow much later. `flushHeaders` would encode the head as UTF-8.
@@ -79,6 +81,7 @@ export class Http1Exchange implements HttpExchange {
     const own = ['Content-Type', `${type}; charset=utf-8`, 'Content-Length', String(body.length)];
     const caching = ['Cache-Control', 'no-store', 'X-Content-Type-Options', 'nosniff'];
     const close = isUnread ? ['Connection', 'close'] : [];
+    this.onResponse?.({ status, headers });
     response.writeHead(status, STATUS_CODES[status], [...own, ...caching, ...close, ...headers.flat()]);
     if (!isUnread) return void response.end(body);
     response.write(body);
@@ -149,6 +152,7 @@ export class Http1UpgradeExchange extends Http1Exchange {
   }
 
   switchProtocols({ reason = '', headers }: ResponseHead, upstream: Duplex): void {
+    this.onResponse?.({ status: 101, headers });
     this.#response.detachSocket(this.connection as Socket);
     this.#stream.write(`HTTP/1.1 101 ${reason}\r\n${formatHeaderBlock(headers)}`, 'latin1');
     joinTunnel(this.#stream, upstream);

@@ -48,6 +48,7 @@ export class Http2Exchange implements HttpExchange {
   readonly signal: AbortSignal;
   /** The user whose share of memory holds the request. Empty for visitors, and undefined until the client is known. */
   owner: string | undefined;
+  onResponse: HttpExchange['onResponse'];
   readonly #stream: ServerHttp2Stream;
   readonly #controller = new AbortController();
 
@@ -93,6 +94,7 @@ export class Http2Exchange implements HttpExchange {
     const fields = toHeaderObject(withoutHeaders(headers, 'upgrade', ...(isEmpty ? ['content-length'] : [])));
     const endStream = body === undefined || isEmpty;
     const options = { endStream, waitForTrailers: !endStream, sendDate: false };
+    this.onResponse?.({ status, headers });
     stream.respond({ ...fields, ':status': status }, options);
     if (endStream) return;
     for await (const chunk of body.chunks)
@@ -109,6 +111,7 @@ export class Http2Exchange implements HttpExchange {
       ['grpc-status', String(GRPC_STATUS[status] ?? GRPC_UNAVAILABLE)],
       ['grpc-message', encodeURI(text.trim().toWellFormed())],
     ];
+    if (!stream.headersSent) this.onResponse?.({ status, headers });
     if (stream.headersSent) {
       if (!this.isGrpc || stream.writableEnded) return void stream.destroy(new Error('the response was cut off'));
       sendHttp2Trailers(stream, grpcStatus);

@@ -29,10 +29,10 @@ import {
 import type { Denial, PolicyDecision, PolicyQuery, Policy, RecordedChannel, Rule, TargetAlias } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import { AccessOverview } from './access-overview.ts';
-import type { DialAccessRequest } from './dial-access-request.ts';
+import type { DialAccessRequest, PublishedDial } from './dial-access-request.ts';
 import { EMPTY_POLICY, readReceivedPolicy } from './received-policy.ts';
 import { ServedTargets } from './served-targets.ts';
-import type { PublicationLists, PublishedDial } from './served-targets.ts';
+import type { PublicationLists } from './served-targets.ts';
 import { now } from '../clock.ts';
 
 export type { DialAccessRequest, PublishedDial };
@@ -163,6 +163,18 @@ export class DialAuthorizer {
     this.served.checkPublications();
   }
 
+  /**
+   * Applies the shares of an update that `update` has been given, and returns the sites of those that changed. It starts
+   * no new epoch, because a share affects only its own site.
+   */
+  updateShares({ revision, shares }: Pick<wire.Security, 'revision' | 'shares'>): ReadonlySet<string> {
+    const changed = revision < this.#revision ? new Set<string>() : this.served.shares.update(shares);
+    if (changed.size === 0) return changed;
+    this.#policy = { ...this.#policy, shares: this.served.shares.bySite };
+    this.served.checkShares();
+    return changed;
+  }
+
   #changed(): void {
     this.#changes += 1;
     this.#changedAt = now();
@@ -173,7 +185,7 @@ export class DialAuthorizer {
     const policy = readReceivedPolicy(rules);
     this.#problem = policy === undefined ? UNREADABLE : undefined;
     if (policy === undefined) this.#onProblem(UNREADABLE);
-    this.#policy = { ...(policy ?? EMPTY_POLICY), siteLabels: this.labels };
+    this.#policy = { ...(policy ?? EMPTY_POLICY), siteLabels: this.labels, shares: this.served.shares.bySite };
     this.#hasDatabaseRules = this.#policy.rules.some(isDatabaseRule);
     this.#hasLabelRules = this.#policy.rules.some(({ labels }) => labels !== undefined);
   }

@@ -1,5 +1,6 @@
 import type { Delegation, Target } from '@xylem/base';
 import type { carry } from '@xylem/wire';
+import type { registry as wire } from '@xylem/wire/registry';
 
 /** A dial to authorise. Port 0 means that the user gave no port; it is later resolved to the node's only port. */
 export interface DialAccessRequest extends Target {
@@ -17,4 +18,16 @@ export interface DialAccessRequest extends Target {
   readonly isListedNode?: boolean | undefined;
   /** Whether `node` is a database. Undefined if the agent has not reported it. */
   readonly isDatabase?: boolean | undefined;
+}
+
+/** A target that a user has published for access without a Xylem client. */
+export interface PublishedDial extends DialAccessRequest {
+  /** The public port or host name. */
+  readonly at: string;
+  /** If set, clients must present one of these keys. */
+  readonly keys?: readonly wire.PublicationKey[];
+  /** Set for TLS passthrough: the node terminates TLS, not the root proxy. */
+  readonly passthrough?: true;
+  /** If set, clients must connect from one of these networks. */
+  readonly sources?: readonly string[];
 }

@@ -1,39 +1,32 @@
 import { BoundedMap } from '@xylem/base/bounded-map';
 import {
+  findShareDomain,
   findSharedAppHost,
   decodeAppsWithOptions,
   indexIdentityHeaders,
+  isShareSite,
   isWildcard,
   listRuleApps,
   resolveAppKey,
 } from '@xylem/policy';
 import type { FoundApp, Policy, WebApp } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
-import type { DialAccessRequest } from './dial-access-request.ts';
-
-/** A target that a user has published for access without a Xylem client. */
-export interface PublishedDial extends DialAccessRequest {
-  /** The public port or host name. */
-  readonly at: string;
-  /** If set, clients must present one of these keys. */
-  readonly keys?: readonly wire.PublicationKey[];
-  /** Set for TLS passthrough: the node terminates TLS, not the root proxy. */
-  readonly passthrough?: true;
-  /** If set, clients must connect from one of these networks. */
-  readonly sources?: readonly string[];
-}
+import type { PublishedDial } from './dial-access-request.ts';
+import { RunningShares } from './running-shares.ts';
 
 export type PublicationLists = Pick<wire.Security, 'published'> &
   Partial<Pick<wire.Security, 'keyedHosts' | 'appKeys' | 'passthroughHosts' | 'limitedPublications'>>;
 
 const MAX_PAST_APPS = 2_000;
 
-/** The web apps and publications that this root proxy serves. */
+/** The web apps, shares and publications that this root proxy serves. */
 export class ServedTargets {
   /** The certificates that HTTPS apps presented on first use. */
   appPins: readonly wire.AppPin[] = [];
   /** Whether browsers get HTTP/2. */
   http2: wire.Security['http2'];
+  readonly shares = new RunningShares();
+  #sharing: Pick<Policy, 'sharing'> = {};
   /** The publications that users have requested, whether or not the policy allows them. */
   #publications: readonly PublishedDial[] = [];
   /** Published targets that the policy allows, by public port or host name. */
@@ -64,6 +57,7 @@ export class ServedTargets {
     for (const host of before.keys()) if (!this.#apps.has(host)) this.#pastApps.set(host, true);
     this.#appsWithRules = new Set(policy.rules.flatMap(listRuleApps).map(({ host }) => host));
     this.#unreadableApps = new Set(unreadable);
+    this.#sharing = policy;
     return unreadable;
   }
 
@@ -83,7 +77,16 @@ export class ServedTargets {
   }
 
   checkPublications(candidates = this.#publications): void {
-    const allowed = candidates.filter((one) => this.#mayPublish(one));
+    this.#setAllowed(candidates.filter((one) => !isShareSite(one.leaf) && this.#mayPublish(one)));
+  }
+
+  /** Like `checkPublications`, after a change that affects only shares. */
+  checkShares(): void {
+    this.#setAllowed([...this.#published.values()].filter(({ leaf }) => !isShareSite(leaf)));
+  }
+
+  #setAllowed(others: readonly PublishedDial[]): void {
+    const allowed = [...others, ...this.shares.listPublications().filter((one) => this.#mayPublish(one))];
     this.#published = new Map(allowed.map((one) => [one.at, one]));
     this.#byHost = Map.groupBy(allowed, ({ at }) => findSharedAppHost(at) ?? at);
   }
@@ -97,7 +100,15 @@ export class ServedTargets {
   findApp(host: string): FoundApp | undefined {
     const key = isWildcard(host) || this.#unreadableApps.has(host) ? undefined : resolveAppKey(this.#apps, host);
     const app = this.#apps.get(key ?? '');
-    return key === undefined || app === undefined ? undefined : { key, host, app };
+    if (key !== undefined && app !== undefined) return { key, host, app };
+    const share = this.shares.byHost.get(host);
+    return share && { key: host, host, app: share.app };
+  }
+
+  /** Whether a host name is under a domain for shares, but nothing is served there. */
+  isVacantShare(host: string): boolean {
+    if (findShareDomain(this.#sharing, host) === undefined) return false;
+    return this.findApp(host) === undefined && !this.#published.has(host);
   }
 
   /** Whether an app with this host name was removed while this process ran. */
@@ -107,7 +118,7 @@ export class ServedTargets {
 
   /** Whether the policy treats an app differently from the rest of its port. */
   hasOwnRules(app: string): boolean {
-    return this.#appsWithRules.has(app);
+    return this.#appsWithRules.has(app) || this.shares.byHost.has(app);
   }
 
   get published(): ReadonlyMap<string, PublishedDial> {

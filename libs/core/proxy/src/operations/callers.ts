@@ -4,11 +4,13 @@ import type { StreamPeer } from '@xylem/connection';
 import { StatusError } from '@xylem/grpc';
 import { describeIdentity, formatActor, isLogin, parseIdentity } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
+import { isShareSite } from '@xylem/policy';
 import type { DialAuthorizer } from '../auth/authorizer.ts';
 
 /** The type of certificate that each role needs. Administrators also have the `auditor` role. */
 const CERTIFICATE_OF_ROLE = {
   agent: 'agent',
+  'agent-or-share': 'agent',
   'root-proxy': 'proxy',
   user: 'user',
   auditor: 'user',
@@ -18,7 +20,11 @@ const CERTIFICATE_OF_ROLE = {
 export type Role = keyof typeof CERTIFICATE_OF_ROLE;
 export type Caller<Of extends Role> = Extract<
   Identity,
-  { readonly kind: (typeof CERTIFICATE_OF_ROLE)[Of] | (Of extends 'user' ? 'delegate' : never) }
+  {
+    readonly kind:
+      | (typeof CERTIFICATE_OF_ROLE)[Of]
+      | { user: 'delegate'; 'agent-or-share': 'share' }[Of & ('user' | 'agent-or-share')];
+  }
 >;
 
 export interface Permission<Of extends Role = Role> {
@@ -79,6 +85,7 @@ function hasCertificateOf<Of extends Role>(
   identity: Identity,
   acceptsDelegation: boolean,
 ): identity is Caller<Of> {
+  if (role === 'agent-or-share') return mayHoldTunnel(identity);
   return identity.kind === 'delegate'
     ? acceptsDelegation && role === 'user'
     : identity.kind === CERTIFICATE_OF_ROLE[role];
@@ -89,12 +96,18 @@ function isListedAs(role: Role, identity: Identity, roles: RoleGuard['roles']): 
   return role !== 'auditor' || (identity.kind === 'user' && roles.mayAudit(identity.user));
 }
 
+/** Only a share's own identity serves a share's site, even if a registry of 0.8 has let a machine join under that name. */
+function mayHoldTunnel(identity: ReturnType<typeof parseIdentity>): identity is Caller<'agent-or-share'> {
+  return 'leaf' in identity && identity.kind === (isShareSite(identity.leaf) ? 'share' : 'agent');
+}
+
+/** Whether the peer is the agent of a machine or of a share. */
 export function isAgent({ uris }: Pick<StreamPeer, 'uris'>, domain: string): boolean {
-  return parseIdentity(uris, domain).kind === 'agent';
+  return 'leaf' in parseIdentity(uris, domain);
 }
 
 /**
- * Identifies the agent, user or root proxy that opened a lane, and rejects all other identities. A root proxy needs the
+ * Identifies the agent, share, user or root proxy that opened a lane, and rejects all other identities. A root proxy needs the
  * peer port, so that its key cannot forward a dial from outside the private network, where a site proxy keeps it.
  */
 export function authorizeLane(
@@ -103,7 +116,7 @@ export function authorizeLane(
   port: 'public' | 'peer',
 ): Exclude<Identity, { kind: 'registry' }> | { readonly kind: 'problem'; readonly detail: string } {
   const identity = parseIdentity(peer.uris, domain);
-  if (identity.kind === 'agent' || isLogin(identity) || (identity.kind === 'proxy' && port === 'peer')) return identity;
+  if (mayHoldTunnel(identity) || isLogin(identity) || (identity.kind === 'proxy' && port === 'peer')) return identity;
   const rule = identity.kind === 'proxy' ? 'may open a lane only on the peer port' : 'may not open a lane';
   const detail = identity.kind === 'problem' ? identity.detail : `${describeIdentity(identity)} ${rule}`;
   denied({ actor: formatActor(identity, domain), subject: 'lane', source: peer.address, detail });

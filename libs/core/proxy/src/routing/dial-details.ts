@@ -7,7 +7,7 @@ import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
 import type { SiteLabelMap } from '@xylem/policy/labels';
 import type { carry } from '@xylem/wire';
 import type { registry } from '@xylem/wire/registry';
-import { findDialledApp } from '@xylem/policy';
+import { findDialledApp, isShareSite } from '@xylem/policy';
 
 /** The attributes of a dial that appear in logs, spans and the audit log. */
 export interface DialSummary extends Target {
@@ -72,6 +72,7 @@ export function describeDial(dial: DialSummary, { labels, approvedRequests }: Di
     path,
     app: findDialledApp(dial.userRequest),
     appHost: dial.appHost,
+    share: isShareSite(dial.leaf) && findDialledApp(dial.userRequest),
     grantOnly,
     delegate: dial.delegation?.name,
     publishedKey: dial.key?.name,
