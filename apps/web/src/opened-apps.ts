@@ -5,6 +5,8 @@ const OPENED = 'xylem-user ';
 /** In localStorage while the apps have yet to be told. It holds the `owner` who has signed in since, if any. */
 const PENDING_NOTICE = 'xylem-left';
 const TIMEOUT_MS = 5_000;
+/** A wildcard app has any number of host names. A forgotten host still notices another user, by its own cookie. */
+const MAX_OPENED = 500;
 
 export function listOpenedApps(): readonly string[] {
   return Object.keys(localStorage).flatMap((key) => (key.startsWith(OPENED) ? key.slice(OPENED.length) : []));
@@ -17,6 +19,9 @@ export function listOpenedApps(): readonly string[] {
 export function trackUser(host: string, user: string): { readonly userSince: string; readonly followsOther: boolean } {
   const [since = '', earlier] = localStorage.getItem(OPENED + host)?.split(/ (.*)/) ?? [];
   const userSince = earlier === user ? since : String(Date.now());
+  const sinceOf = (each: string): number => parseInt(localStorage.getItem(OPENED + each) ?? '', 10);
+  const newestFirst = listOpenedApps().toSorted((a, b) => sinceOf(b) - sinceOf(a));
+  for (const each of newestFirst.slice(MAX_OPENED - 1)) localStorage.removeItem(OPENED + each);
   localStorage.setItem(OPENED + host, `${userSince} ${user}`);
   return { userSince, followsOther: earlier !== undefined && earlier !== user };
 }

@@ -39,6 +39,13 @@ test("a name gets its own self-signed certificate or the web UI's, and the inter
   assert.equal(open({ selfSigned }).forAddress(true)?.cert, address);
 });
 
+test("a name under a wildcard app gets the wildcard's self-signed certificate", async () => {
+  const names = ['*.preview.test'];
+  const source = open({ selfSigned: { key, certificates: [...certificates, { names, cert: await issue(names) }] } });
+  assert.notEqual(source.for('pr-1.preview.test'), source.for('root.test'));
+  assert.equal(source.for('a.pr-1.preview.test'), source.for('root.test'));
+});
+
 test('an ACME certificate is preferred while it is valid, except for names that only a self-signed one covers', async () => {
   const chain = await issue(['root.test', '192.0.2.9']);
   const source = open({ pageCertificate: { chain, key } });

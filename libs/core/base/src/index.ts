@@ -75,7 +75,7 @@ export { quote, quoteAscii, toAsciiJson, truncate } from './quote.ts';
 export { REMEDY_COMMANDS, explain, findExplanation, formatExplanation, readExplanation, suggest } from './remedy.ts';
 export type { Explanation, Remedy, RemedyAction } from './remedy.ts';
 export { formatSshPublicKey, parseSshPublicKeys } from './ssh-public-keys.ts';
-export { formatTarget, parseTarget } from './target.ts';
+export { formatTarget, parseTarget, parseTargetOrApp } from './target.ts';
 export type { Target } from './target.ts';
 export {
   compareNames,

@@ -49,6 +49,13 @@ export function parseTarget(text: string, port: 'required' | 'optional' = 'optio
   return { ok: true, target: { node, leaf, port: read } };
 }
 
+/** Like `parseTarget`, where an app may be meant. It also accepts a wildcard app, such as `*.preview.example`. */
+export function parseTargetOrApp(text: string): TargetResult {
+  const parsed = /^\*\.[^:]+$/.test(text) ? parseTarget(`x${text.slice(1)}`) : undefined;
+  if (parsed?.ok !== true) return parseTarget(text);
+  return { ok: true, target: { ...parsed.target, node: `*${parsed.target.node.slice(1)}` } };
+}
+
 /** Returns the problem with the labels of `<node>.<leaf>`, if there is one. */
 function findInvalidLabel(labels: readonly string[]): string | undefined {
   const host = labels.slice(0, -1).join('.');

@@ -1,5 +1,5 @@
 /** Explains an app's response to a request for its front page, for `xylem apps show` and the web UI. */
-import { explain, suggest, formatExplanation } from '@xylem/base';
+import { explain, quoteShellWord, suggest, formatExplanation } from '@xylem/base';
 import type { Explanation, Remedy } from '@xylem/base';
 import type { admin } from '@xylem/wire/admin';
 
@@ -22,9 +22,12 @@ export function explainAnswer(
   const allowHost = (condition = ''): Remedy => {
     if (sent !== undefined) {
       const other = `allow ${sent} in the app's settings, or, to send a name that the app allows,`;
-      return suggest('edit-app', `${host} --host-header NAME`, other);
+      return suggest('edit-app', `${quoteShellWord(host)} --host-header NAME`, other);
     }
-    const [args, lead] = [`${host} --host-header localhost`, `${condition}allow ${host} in the app's settings, or`];
+    const [args, lead] = [
+      `${quoteShellWord(host)} --host-header localhost`,
+      `${condition}allow ${host} in the app's settings, or`,
+    ];
     return { ...suggest('edit-app', args, lead), lead: `${lead}, to send the Host header localhost,` };
   };
   if (/\bhosts?\b/i.test(body))

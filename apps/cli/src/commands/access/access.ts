@@ -1,4 +1,4 @@
-import { parseDuration } from '@xylem/base';
+import { parseDuration, parseTargetOrApp } from '@xylem/base';
 import { parseLabelSelector } from '@xylem/policy/labels';
 import type { AccessCommand, AccessRequestView } from '@xylem/api';
 import type { Command } from 'commander';
@@ -156,7 +156,7 @@ function readScope(
 ): Pick<NewRequest, 'targets' | 'labels' | 'wholeRule'> {
   if (labels !== undefined && targets.length > 0)
     throw new CommandError(STATUS.usage, 'a request is for nodes or for --label, not both; make two requests');
-  for (const target of targets) readTarget(target);
+  for (const target of targets) readTarget(target, parseTargetOrApp);
   if (targets.length > 0) return { targets };
   if (labels !== undefined) {
     readLabelInput(() => parseLabelSelector(labels));

@@ -7,7 +7,7 @@ import {
   readReportTimes,
 } from '@xylem/audit/access-report';
 import type { AccessReport } from '@xylem/audit/access-report';
-import { escapeUnprintable, isName, parseTarget } from '@xylem/base';
+import { escapeUnprintable, isName, parseTargetOrApp } from '@xylem/base';
 import { parseLabelSelector } from '@xylem/policy/labels';
 import { AdminService } from '@xylem/wire/admin';
 import { Option } from 'commander';
@@ -108,7 +108,7 @@ function readUserFilter({ user }: ReportFlags): string {
 function readTargetFilter({ site, node }: ReportFlags): string {
   if (site !== undefined && !isName(site.toLowerCase()))
     throw new CommandError(STATUS.usage, `invalid --site ${JSON.stringify(site)}; for one node, use --node`);
-  const parsed = node === undefined ? undefined : parseTarget(node, 'optional');
+  const parsed = node === undefined ? undefined : parseTargetOrApp(node);
   if (parsed?.ok === false) throw new CommandError(STATUS.usage, `${parsed.problem}; for a whole site, use --site`);
   return node ?? site ?? '';
 }

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { escapeUnprintable, listFirst } from '@xylem/base';
+import { escapeUnprintable, listFirst, quoteShellWord } from '@xylem/base';
 import { formatColumns } from '@xylem/status';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -65,6 +65,7 @@ const EXAMPLES = `
 Examples:
   xylem apps add photos.example.com photos.home:2283            add an app that requires sign-in
   xylem apps set photos.example.com --open-to group:family      let a group open it
+  xylem apps add '*.preview.example.com' ingress.berlin:80      add every name of that level
   xylem apps share photos.example.com --for 7d                  print a link for a guest
   xylem apps share git.example.com --name ci --path /api/hooks  print a key for a webhook`;
 
@@ -233,7 +234,9 @@ async function listApps({ channel, deadlineMs }: Registry, self: Command): Promi
     url,
     upstream,
     String(keys.filter(({ isValid }) => isValid).length),
-    upstreamProblem + certificateProblem + rulesProblem === '' ? '' : `has a problem; see: xylem apps show ${host}`,
+    upstreamProblem + certificateProblem + rulesProblem === ''
+      ? ''
+      : `has a problem; see: xylem apps show ${quoteShellWord(host)}`,
   ]);
   return `${formatColumns([['URL', 'UPSTREAM', 'KEYS', ''], ...rows.map((row) => row.map(escapeUnprintable))]).join('\n')}\n`;
 }
@@ -258,7 +261,7 @@ async function showApp(registry: Registry, self: Command, mayWait: boolean): Pro
       ...(portUserCount !== undefined && { portUsers, portUserCount }),
       findings,
     });
-  const nobody = `nobody; to add someone: xylem apps set ${app.host} --open-to USER`;
+  const nobody = `nobody; to add someone: xylem apps set ${quoteShellWord(app.host)} --open-to USER`;
   const lines = [
     `${app.url} leads to ${app.upstream}`,
     `may sign in: ${userCount === 0 ? nobody : listFirst(users, MAX_NAMED_USERS, userCount)}`,
@@ -275,7 +278,7 @@ async function showApp(registry: Registry, self: Command, mayWait: boolean): Pro
 }
 
 function describeIdentityHeaders({ host, identityHeaders = '' }: admin.App): readonly string[] {
-  const close = `xylem apps set ${host} --exclusive`;
+  const close = `xylem apps set ${quoteShellWord(host)} --exclusive`;
   const texts: Partial<Record<string, string>> = {
     signed: `only the signed Xylem-Assertion; an app that relies on Xylem-User does not work until its port is closed: ${close}`,
     plain: 'Xylem-Assertion, Xylem-User and others',

@@ -10,6 +10,7 @@ import type { TLSSocket } from 'node:tls';
 import { ACCESS_TOKEN_FILE, OPENID_PATHS } from '@xylem/api';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { ConnectError, parseHostPort, readBody, trustedCas, withDeadline } from '@xylem/net';
+import { toSampleHost } from '@xylem/policy';
 import { HOST_REFUSALS, MAX_REFUSAL_BYTES, describeAnswer } from '@xylem/status/app-answers';
 import type { admin } from '@xylem/wire/admin';
 import { identityFiles } from '@xylem/client/cluster/root-proxy-client';
@@ -32,7 +33,7 @@ export async function checkApp(
 ): Promise<readonly Finding[]> {
   const clientWarnings = app.openidClient?.warnings ?? [];
   const checks = {
-    dns: checkDns(app.host, root),
+    dns: checkDns(toSampleHost(app.host), root),
     certificate: checkCertificate(app, root),
     upstream: checkUpstream(app, login),
     ...(app.rulesProblem && { rules: Promise.resolve(warn(app.rulesProblem)) }),
@@ -81,7 +82,7 @@ async function sendGet(socket: TLSSocket, options: RequestOptions): Promise<Inco
 }
 
 async function checkCertificate(app: admin.App, root: string): Promise<Result> {
-  const { host, certificateProblem } = app;
+  const [host, { certificateProblem }] = [toSampleHost(app.host), app];
   const certificateState = app.isAcmeDisplaced === true ? 'displaced' : app.certificateState;
   if (certificateState === 'issued') return { state: 'ok', text: 'issued through ACME' };
   if (certificateState === 'failed') return warn(certificateProblem);
@@ -96,10 +97,11 @@ async function checkCertificate(app: admin.App, root: string): Promise<Result> {
     if (error instanceof ConnectError && error.stage === 'tls') return undefined;
     throw error;
   });
-  const inFront = `if Caddy or nginx is in front of the server, add ${host} to its names`;
+  const inFront = `if Caddy or nginx is in front of the server, add ${app.host} to its names`;
   if (socket === undefined) return warn(`${root} ends the TLS handshake for this name; ${inFront}`);
   socket.destroy();
   const instead = 'web.cert is served instead of the ACME certificate';
+  if (certificateProblem !== '' && !socket.authorized) return warn(`${certificateProblem}; ${inFront}`);
   if (certificateState === 'displaced')
     return socket.authorized
       ? { state: 'ok', text: `${instead}, and is trusted by this machine` }
@@ -148,7 +150,7 @@ export async function checkIssuer(issuer: string): Promise<Result> {
 }
 
 async function checkUpstream(app: admin.App, login: ClientConfig | undefined): Promise<Result> {
-  const { host, upstream, upstreamProblem } = app;
+  const [host, { upstream, upstreamProblem }] = [toSampleHost(app.host), app];
   if (login === undefined)
     return warn(
       upstreamProblem ||

@@ -1,6 +1,6 @@
 /** `xylem policy check`. */
 import { describeCheckedLogins } from '@xylem/audit/access-report';
-import { escapeUnprintable, foldCase, formatPort, isName, parseTarget } from '@xylem/base';
+import { escapeUnprintable, foldCase, formatPort, isName, parseTargetOrApp } from '@xylem/base';
 import { parseLabels } from '@xylem/policy/labels';
 import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '@xylem/client/admin/admin-client';
@@ -32,7 +32,7 @@ const DEFAULT_PORT = 22;
 export async function checkPolicy(registry: Registry, options: CheckPolicyOptions): Promise<PolicyCheckResult> {
   const app = /^https?:\/\/([^/:]+)/i.exec(options.target)?.[1]?.toLowerCase();
   const [, account, host = '', rest = ''] = /^(?:(.+)@)?([^:]*)(.*)$/s.exec(app ?? options.target) ?? [];
-  const parsed = parseTarget((await completeHost(registry, host)) + rest, 'optional');
+  const parsed = parseTargetOrApp((await completeHost(registry, host)) + rest);
   if (!parsed.ok) throw new CommandError(STATUS.usage, parsed.problem);
   const { node, leaf } = parsed.target;
   const port = parsed.target.port === 0 ? DEFAULT_PORT : parsed.target.port;

@@ -17,7 +17,7 @@ import { ADDRESSES_KEY, decodeAddresses } from '../../store/records/public-addre
 import type { RegistryStore } from '../../store/registry-store.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import { removeOpenIdClients } from '../policy/app-clients.ts';
-import { assertExactApp, formatAppUrl, missingAppError, readAppHost } from '../policy/host-names.ts';
+import { formatAppUrl, missingAppError, readAppHost, readClientHost } from '../policy/host-names.ts';
 import { warnOfEmails } from './claims.ts';
 import { OpenIdFailures, formatClientArguments } from './failures.ts';
 import { Issuers } from './issuers.ts';
@@ -122,11 +122,10 @@ export class OpenIdClients {
   async put(request: admin.PutOpenIdClientRequest, actor: string): Promise<admin.PutOpenIdClientResponse> {
     const { activePolicy, audit, root } = this.#deps;
     const { isUpdate, replacesSecret, hasNoSecret = false, expectedRedirectUris: expected } = request;
-    const host = readAppHost(request.host);
+    const host = readClientHost(request.host);
     await activePolicy.catchUp();
     const app = activePolicy.rules.policy.apps?.get(host);
     if (app === undefined) throw missingAppError(host);
-    assertExactApp(host, 'an OpenID client');
     if (hasNoSecret && replacesSecret)
       throw new RegistryRequestError(
         'invalid',

@@ -132,6 +132,13 @@ export function readAppHost(text: string): string {
   throw new RegistryRequestError('invalid', `${text} is reserved for Xylem itself; choose another host name`);
 }
 
+/** Reads the host name of an OpenID client. */
+export function readClientHost(text: string): string {
+  const host = readAppHost(text);
+  assertExactApp(host, 'an OpenID client');
+  return host;
+}
+
 export function missingAppError(host: string): RegistryRequestError {
   return notFoundError('invalid', `there is no app ${host}`, suggest('see-apps'));
 }

@@ -1,5 +1,5 @@
 /** Keeps a policy change from opening the port of an exclusive app by accident. */
-import { formatTarget, listFirst, suggest } from '@xylem/base';
+import { formatTarget, listFirst, suggest, quoteShellWord } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { evaluatePolicy, listClosedUpstreams, listExposedApps, readPolicy } from '@xylem/policy';
 import type { AppsChange } from '@xylem/policy';
@@ -65,7 +65,7 @@ export function assertStaysClosed(activePolicy: ActivePolicy, mirror: StoreMirro
       'edit-app',
       `${host} --unset exclusive`,
       `${first}, or, to open it,`,
-      `${first}, or open it with: xylem apps set ${host} --unset exclusive`,
+      `${first}, or open it with: xylem apps set ${quoteShellWord(host)} --unset exclusive`,
     ),
   );
 }

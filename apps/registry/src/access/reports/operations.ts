@@ -2,7 +2,7 @@ import { operation } from '@xylem/operations/operation';
 import type { Operation } from '@xylem/operations/operation';
 import { AdminService } from '@xylem/wire/admin';
 import type { AccessServices } from '../services.ts';
-import { formatTarget, parseTarget, explain, formatExplanation, suggest } from '@xylem/base';
+import { formatTarget, parseTargetOrApp, quoteShellWord, explain, formatExplanation, suggest } from '@xylem/base';
 import { findMeantApp } from '../policy/listed-nodes.ts';
 
 type Services = Pick<AccessServices, 'accessReports' | 'activePolicy' | 'store'>;
@@ -16,7 +16,7 @@ export const GET_ACCESS_REPORT: Operation<Services> = operation(AdminService.get
   caller: 'auditor',
   viaRootProxy: 'any-login',
   handle: async (request, { accessReports, activePolicy, store }) => {
-    const [{ policy }, parsed] = [activePolicy.rules, parseTarget(request.target, 'optional')];
+    const [{ policy }, parsed] = [activePolicy.rules, parseTargetOrApp(request.target)];
     // An app's host name selects its upstream, because a rule for that port also leads to the app.
     const host = parsed.ok ? findMeantApp(store.mirror, policy, parsed.target) : undefined;
     const app = policy.apps?.get(host ?? '');
@@ -26,7 +26,7 @@ export const GET_ACCESS_REPORT: Operation<Services> = operation(AdminService.get
     const explanation = explain(
       `this report covers ${formatTarget(app)}, which is the app's upstream today`,
       'a row for that port does not show app rules that deny',
-      suggest('check-access', `USER ${request.target}`, 'to test one user,'),
+      suggest('check-access', `USER ${quoteShellWord(request.target)}`, 'to test one user,'),
     );
     const notice = { code: 'app-upstream', message: formatExplanation(explanation), explanation };
     return {

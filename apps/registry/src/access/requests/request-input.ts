@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { MAX_REQUEST_TARGETS } from '@xylem/api';
 import type { AccessCommand } from '@xylem/api';
-import { escapeUnprintable, parseDuration, parseTarget, suggest } from '@xylem/base';
+import { escapeUnprintable, parseDuration, parseTargetOrApp, suggest } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import {
@@ -10,6 +10,7 @@ import {
   formatAccessDuration,
   formatSubject,
   listRequestableRules,
+  resolveAppKey,
   toAppHost,
 } from '@xylem/policy';
 import type { PolicyQuery, RequestableRule } from '@xylem/policy';
@@ -178,6 +179,10 @@ function readParts(
           'denied',
           `you can request only this app's whole port, ${formatRequestTarget(upstream)}`,
         );
+      const key = rules.length === 0 ? resolveAppKey(policy.apps, toAppHost(target) ?? '') : undefined;
+      const [whole] = key === undefined ? [] : readTargets([key]);
+      if (whole && findRulesForNamedNode(policy, { ...requester, ...whole }, offered).some(isChosen))
+        throw new RegistryRequestError('denied', `you can request only the whole wildcard app, '${key}'`);
       if (rules.length === 0) throw noRule(formatRequestTarget(target));
       return { target, rules: selectFitting(rules, durationMs, formatRequestTarget(target)) };
     });
@@ -201,7 +206,7 @@ function readParts(
 function readTargets(texts: readonly string[]): readonly Target[] {
   const targets = new Map<string, Target>();
   for (const text of texts) {
-    const parsed = parseTarget(text, 'optional');
+    const parsed = parseTargetOrApp(text);
     if (!parsed.ok) {
       const quoted = escapeUnprintable(JSON.stringify(text));
       throw new RegistryRequestError('invalid', `invalid target ${quoted}; write <node>.<site>[:port]`);

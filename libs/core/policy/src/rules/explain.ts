@@ -16,6 +16,7 @@ import {
   explain,
   formatExplanation,
   suggest,
+  quoteShellWord,
 } from '@xylem/base';
 import type { Explanation } from '@xylem/base';
 import { SSH_PORT, includesPort, formatPortSpec } from './ports.ts';
@@ -307,7 +308,7 @@ export function explainDenial(decision: Omit<PolicyDecision, 'reason'>, query: D
     const duration = formatAccessDuration(Math.min(SUGGESTED_DURATION_MS, requestable.requestable.maxDurationMs));
     return explain(
       `${target} requires approval (rule ${requestable.name} of the policy)`,
-      suggest('request-access', `${target} --for ${duration} --reason "..."`),
+      suggest('request-access', `${quoteShellWord(target)} --for ${duration} --reason "..."`),
     );
   }
   const lead = 'ask an administrator, who can';

@@ -14,14 +14,22 @@ async function fetchApps(call: Call): Promise<readonly admin.App[]> {
   return (await fetchAllPages((page) => call(AdminService.listApps, page))).flatMap((page) => page.apps);
 }
 
-/** Finds the apps that are down. An offline site is reported as such, and not once for each of its apps. */
 export async function checkApps(call: Call): Promise<readonly Finding[]> {
-  return (await fetchApps(call)).flatMap(
-    ({ host, upstream, isDown, upstreamProblem, upstreamExplanation: cause = upstreamProblem }) =>
-      isDown === true
-        ? found('app-down', { what: `app ${host}`, cause, remedy: '', subjects: [`${host} (${upstream})`] })
-        : [],
-  );
+  const apps = await fetchApps(call);
+  return [...apps.flatMap(findOutage), ...apps.flatMap(findUncoveredWildcard)];
+}
+
+/** An offline site is reported as such, and not once for each of its apps. */
+function findOutage({ host, upstream, isDown, upstreamProblem, upstreamExplanation }: admin.App): readonly Finding[] {
+  const [cause, subjects] = [upstreamExplanation ?? upstreamProblem, [`${host} (${upstream})`]];
+  return isDown === true ? [found('app-down', { what: `app ${host}`, cause, remedy: '', subjects })] : [];
+}
+
+/** The certificates of other apps are ordered through ACME, which reports its own failures. */
+function findUncoveredWildcard({ host, certificateProblem: cause }: admin.App): readonly Finding[] {
+  if (!host.startsWith('*.') || cause === '') return [];
+  const remedy = 'ignore this if a web server in front of Xylem has the certificate';
+  return [found('wildcard-uncovered', { what: `app ${host}`, cause, remedy, subjects: [host] })];
 }
 
 /**

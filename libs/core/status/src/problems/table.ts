@@ -337,6 +337,14 @@ const TABLE = {
     resolvedTitle: ['app answers again or was removed', 'apps answer again or were removed'],
     link: '/apps',
   },
+  'wildcard-uncovered': {
+    check: 'apps',
+    severity: 'warn',
+    title: ['wildcard app has no trusted certificate', 'wildcard apps have no trusted certificate'],
+    remedy: 'on each root proxy, set web.cert to a wildcard certificate, with web.onlyCoveredNames',
+    link: '/apps',
+    omittedFrom: NOT_URGENT,
+  },
   'app-key-expiring': {
     check: 'app keys',
     severity: 'warn',
