@@ -95,7 +95,8 @@ function outlineRule(rule: Rule, text: string | undefined): RuleOutline {
   return {
     name,
     sites: leaves,
-    targets: rule.apps?.map(({ host }) => `app ${host}`) ?? targets.map(formatTargetPattern),
+    targets:
+      rule.apps?.flatMap(({ host, isRoute }) => (isRoute ? [] : `app ${host}`)) ?? targets.map(formatTargetPattern),
     labels: selector,
     logins,
     databaseRoles: describeDatabaseRoles([rule]),

@@ -77,7 +77,8 @@ export function reviewPolicyText(text: string, context: PolicyReviewContext, act
     ...describeLosses(change, publications),
     ...describeClientLosses(change, context.openIdClients ?? []),
   ];
-  const access = diffPolicyAccess([before, outcome.policy], users, Date.now());
+  const withLabels = (policy: Policy): Policy => ({ ...policy, siteLabels: context.labels });
+  const access = diffPolicyAccess([withLabels(before), withLabels(outcome.policy)], users, Date.now());
   return { errors: [], warnings: [...losses.map((message) => ({ line: 0, column: 0, message })), ...warnings], access };
 }
 export { DEFAULT_MAX_REMOVALS, measurePolicyShrinkage } from './diff/shrinkage.ts';

@@ -1,5 +1,5 @@
 /** Compares the access that two sets of rules give to one subject. */
-import { formatPortRange, isNetworkPattern, listFirst, udpPort } from '@xylem/base';
+import { formatPortRange, formatTarget, isNetworkPattern, listFirst, udpPort } from '@xylem/base';
 import type { PortRange } from '@xylem/base';
 import { matchesLabelSelector } from '../labels/selector.ts';
 import { isDatabaseRule } from '../rules/databases.ts';
@@ -74,7 +74,7 @@ export function compareRuleSets(
     const selected = select(changed);
     return selected.length === 0 ? [] : compareForNodeKind([select(before), select(after)], selected, budget);
   };
-  const apps = new Map([...new Set(all.flatMap(listRuleApps))].map((app) => [JSON.stringify(app), app]));
+  const apps = new Map([...new Set(all.flatMap(listRuleApps))].map((app) => [`${app.host} ${formatTarget(app)}`, app]));
   return [
     ...compare(selectForOtherNodes),
     ...(all.some(isDatabaseRule) ? compare(selectForDatabases) : []),

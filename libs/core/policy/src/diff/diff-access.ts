@@ -6,6 +6,7 @@ import { truncate } from '@xylem/base';
 import { hasRuleExpired } from '../rules/expiry.ts';
 import { indexIdentityHeaders } from '../rules/identity-headers.ts';
 import { listSubjectKeys, resolvePrincipals } from '../rules/principals.ts';
+import { withRouteRules } from '../rules/route-rules.ts';
 import { getRuleIndex, subjectKey } from '../rules/rule-index.ts';
 import type { Policy, Rule } from '../rules/types.ts';
 import { compareRuleSets } from './compare-rules.ts';
@@ -104,7 +105,7 @@ export function diffPolicyAccess(
   affected = new Set<string>(),
 ): PolicyAccessDiff {
   const list = new ChangeList(affected);
-  const comparer = new SubjectComparer(policies, nowMs);
+  const comparer = new SubjectComparer([withRouteRules(policies[0]), withRouteRules(policies[1])], nowMs);
   const subjects = policies.flatMap(({ admins, auditors = [], requireMfa = [], rules }) => [
     ...admins,
     ...auditors,

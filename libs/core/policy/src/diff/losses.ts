@@ -1,6 +1,7 @@
 /** Finds what a policy change destroys. Setting the earlier policy again does not restore it. */
 import { formatTarget } from '@xylem/base';
 import type { Policy } from '../rules/types.ts';
+import { formatRoutes } from '../rules/routes.ts';
 import { listClosedUpstreams } from '../rules/reservations.ts';
 
 /** A publication, or with `isApp` the keys that one user has created for the app at `at`. */
@@ -29,8 +30,9 @@ export function describeLosses(change: AppsChange, publications: readonly Public
     const app = change[1]?.get(at);
     const names = keyNames.join(', ');
     if (isApp) {
-      if (app !== undefined && formatTarget(app) === to) return [];
-      const cause = app === undefined ? 'removing' : 'changing the upstream of';
+      const isInPlace = app !== undefined && formatTarget(app) === to;
+      if (isInPlace && formatRoutes(app) === formatRoutes(change[0]?.get(at) ?? app)) return [];
+      const cause = app === undefined ? 'removing' : `changing the ${isInPlace ? 'routes' : 'upstream'} of`;
       return `${cause} the app ${at} permanently revokes its keys: ${names}`;
     }
     if (!displacesPublication(change, at)) {

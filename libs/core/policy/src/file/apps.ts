@@ -1,19 +1,22 @@
 /** Parses and serializes the entries of a policy's `apps` section. */
 import { X509Certificate } from 'node:crypto';
-import { parseDuration, quoteAscii, suggest } from '@xylem/base';
+import { compareText, parseDuration, quoteAscii, suggest } from '@xylem/base';
 import * as z from 'zod';
-import type { AppOptions, AppTrust, WebApp } from '../rules/types.ts';
+import type { AppOptions, AppRoute, AppTrust, WebApp } from '../rules/types.ts';
 import { formatAppTarget, parseApp } from './grammar.ts';
 import { APP_RULES, WILDCARD_APPS } from '../rules/capabilities.ts';
 import { decodeAppKey, encodeAppKey, isWildcard } from '../rules/wildcards.ts';
 
 const MAX_ENTRIES = 64;
 const MAX_HEADER_VALUE_LENGTH = 8_192;
+const MAX_ROUTES = 32;
 const MAX_TITLE_LENGTH = 60;
 /** No revocation is kept longer than this. */
 const MAX_SIGN_IN_TTL_MS = 30 * 24 * 3_600_000;
 const UPSTREAM_URL = /^(https?):\/\/([^/:]+)(:[^/]*)?\/?$/i;
 const AUTHORITY = /^(?:[a-z0-9_](?:[a-z0-9_.-]{0,252})|\[[0-9a-f:.]{2,45}\])(?::[1-9]\d{0,4})?$/i;
+/** One or more segments that every client and server reads alike. Paths under `/.xylem` belong to the root proxy. */
+const ROUTE_PATH = /^(?=.{2,200}$)(?!\/\.xylem(?:\/|$))(?:\/(?!\.\.?(?:\/|$))[\w.~@:+-]+)+$/;
 const HEADER_NAME = /^[!#$%&'*+.^_`|~0-9A-Za-z-]{1,256}$/;
 /** Headers that frame a message, apply to one connection, or identify the user. */
 const RESERVED_HEADER =
@@ -112,7 +115,8 @@ const signInTtl = checked('signInTtl', 'write a duration of at most 30d, such as
   return ms > 0 && ms <= MAX_SIGN_IN_TTL_MS ? text : undefined;
 }).transform(parseDuration);
 
-const appShape = {
+/** The keys that describe how to connect to one upstream. A route has its own, and shares all others with its app. */
+const upstreamShape = {
   upstream,
   ca: ca.optional(),
   pin: listOf(pin).optional(),
@@ -120,6 +124,40 @@ const appShape = {
     /^(?:[a-z0-9_][a-z0-9_.-]{0,252}|[0-9a-f]*:[0-9a-f]*:[0-9a-f:.]*)$/i.test(text) ? text.toLowerCase() : undefined,
   ).optional(),
   protocol: z.enum(['http1', 'http2']).optional(),
+};
+
+/** The keys of a route that is written as a mapping. */
+export const ROUTE_KEYS: readonly string[] = Object.keys(upstreamShape);
+
+const toMapping = (value: unknown): unknown => (typeof value === 'string' ? { upstream: value } : value);
+
+const routes = z
+  .record(z.string(), z.preprocess(toMapping, z.strictObject(upstreamShape)))
+  .transform((written, context): readonly AppRoute[] => {
+    const entries = Object.entries(written).sort(([a], [b]) => compareText(a, b));
+    const report = (message: string): void =>
+      context.addIssue({ code: 'custom', message, params: { namesOption: true } });
+    if (entries.length > MAX_ROUTES) report(`an app has more than ${MAX_ROUTES} routes`);
+    return entries.map(([path, { upstream: parsed, ca: caText, pin: pins, ...options }]) => {
+      if (!ROUTE_PATH.test(path))
+        report(
+          `invalid route ${quoteAscii(path)}; write a path such as /api or /v1/files, outside /.xylem, without a final slash, wildcards or percent-encoding`,
+        );
+      if (!parsed.isHttps && (caText ?? pins ?? options.serverName) !== undefined)
+        report(`the route ${quoteAscii(path)} has ca, pin or serverName, which need an https:// upstream`);
+      if (caText !== undefined && pins !== undefined)
+        report(`the route ${quoteAscii(path)} has both ca and pin; keep one of them`);
+      return {
+        path,
+        ...parsed.target,
+        options: parsed.isHttps ? { ...options, trust: toTrust(caText, pins) } : options,
+      };
+    });
+  });
+
+const appShape = {
+  ...upstreamShape,
+  routes: routes.optional(),
   hostHeader: authority('hostHeader').optional(),
   requestHeaders: headers.optional(),
   responseHeaders: headers.optional(),
@@ -150,10 +188,15 @@ export const APP_KEYS: readonly string[] = Object.keys(appShape);
 
 /** An app, written as its upstream alone or as a mapping with options. */
 export const appSchema = z
-  .preprocess((value) => (typeof value === 'string' ? { upstream: value } : value), z.strictObject(appShape))
+  .preprocess(toMapping, z.strictObject(appShape))
   .transform(({ upstream: { target, isHttps }, title: shown, signInTtl: signInTtlMs, ...keys }, context): WebApp => {
-    const { ca: caText, pin: pins, exclusive, plainIdentityHeaders, webdav, missingKeyStatus, ...others } = keys;
-    const rest = { ...others, ...(exclusive === 'true' && { exclusive }) };
+    const { ca: caText, pin: pins, exclusive, plainIdentityHeaders, webdav, missingKeyStatus, ...remaining } = keys;
+    const { routes: listed = [], ...others } = remaining;
+    const rest = {
+      ...others,
+      ...(exclusive === 'true' && { exclusive }),
+      ...(listed.length > 0 && { routes: listed }),
+    };
     const name = formatAppTarget(target);
     if (!isHttps && (caText ?? pins ?? rest.serverName) !== undefined) {
       const unset = Object.entries({ ca: caText, pin: pins, serverName: rest.serverName })
@@ -219,17 +262,26 @@ function isCertificateBundle(text: string): boolean {
 export function encodeAppsWithOptions(apps: ReadonlyMap<string, WebApp> | undefined): string {
   const entries = [...(apps ?? [])].flatMap(([host, app]) => {
     if (app.options === undefined) return [];
-    const { trust, ...rest } = app.options;
+    const { routes: listed } = app.options;
     const written = {
-      upstream: `${trust === undefined ? 'http' : 'https'}://${formatAppTarget(app)}`,
-      ...(trust?.kind === 'ca' ? { ca: trust.pem ?? 'system' } : {}),
-      ...(trust?.kind === 'pin' ? { pin: trust.fingerprints } : {}),
+      ...encodeUpstream(app),
+      routes: listed && Object.fromEntries(listed.map((route) => [route.path, encodeUpstream(route)])),
       ...(app.isRestricted && { requires: APP_RULES }),
       ...(isWildcard(host) && { requires: WILDCARD_APPS }),
     };
-    return [[encodeAppKey(host), { ...written, ...rest }]];
+    return [[encodeAppKey(host), written]];
   });
   return entries.length === 0 ? '' : JSON.stringify(entries);
+}
+
+function encodeUpstream(app: WebApp): object {
+  const { trust, ...rest } = app.options ?? {};
+  return {
+    upstream: `${trust === undefined ? 'http' : 'https'}://${formatAppTarget(app)}`,
+    ...(trust?.kind === 'ca' ? { ca: trust.pem ?? 'system' } : {}),
+    ...(trust?.kind === 'pin' ? { pin: trust.fingerprints } : {}),
+    ...rest,
+  };
 }
 
 /** Parses the output of `encodeAppsWithOptions`. An app with options from a later release is listed as unreadable. */

@@ -12,14 +12,15 @@ import { CAPABILITIES, listRequiredCapabilities, RECORDING_RECIPIENTS, APP_RULES
 import { formatAccessDuration } from '../rules/expiry.ts';
 import { isRestrictingRule } from '../rules/networks.ts';
 import { RECORDED_CHANNELS } from '../rules/types.ts';
-import type { Policy, RecordedChannel, Rule } from '../rules/types.ts';
+import type { NamedApp, Policy, RecordedChannel, Rule } from '../rules/types.ts';
 import { formatAppTarget, formatPublishLocation, formatSubject, formatTargetPattern } from './grammar.ts';
 import { isPostQuantumRecipient } from './recordings.ts';
 import { formatRuleLabels } from './rule-labels.ts';
 import { policySchema, ruleSchema } from './schema.ts';
 import { decodeShares, encodeShare, encodeSharingEntry } from './sharing.ts';
 import { formatTemporaryKeys } from './temporary.ts';
-import { listRuleApps, toNamedApp, withUpstreams } from '../rules/apps.ts';
+import { listRuleApps, toNamedApp, withApps } from '../rules/apps.ts';
+import { decodeNamedApp, encodeNamedApp } from '../rules/routes.ts';
 import { decodeAppKey, encodeAppKey } from '../rules/wildcards.ts';
 
 const texts = z.array(z.string());
@@ -109,13 +110,16 @@ export function encodeDistributedPolicy({
   // Each rule for an app closes its upstream, so listing all of that upstream's apps each time would grow quadratically.
   const listed = new Set<string>();
   const listReserved = ({ reservedFor }: Rule): readonly string[] | undefined => {
-    const hosts = reservedFor?.map(({ host }) => host).filter((host, index) => index === 0 || !listed.has(host));
+    const hosts = reservedFor?.map(encodeNamedApp).filter((host, index) => index === 0 || !listed.has(host));
     for (const host of hosts ?? []) listed.add(host);
-    return hosts?.map(encodeAppKey);
+    return hosts;
   };
   const encode = (rule: Rule): object => encodeRule(rule, recipients !== undefined, listReserved(rule));
   const upstreams = new Map(
-    [...new Set(rules.flatMap(listRuleApps))].map(({ host, ...upstream }) => [encodeAppKey(host), upstream]),
+    [...new Set(rules.flatMap(listRuleApps))].map((app) => [
+      encodeNamedApp(app),
+      { leaf: app.leaf, node: app.node, port: app.port },
+    ]),
   );
   const appExtras = [...(apps ?? [])].flatMap(([host, app]) => {
     const extras = distributedExtras.parse(app);
@@ -173,7 +177,7 @@ function encodeRule(source: Rule, hasRecipients: boolean, reservedFor: readonly 
   return {
     ...{ name, effect, subjects: subjects.map(formatSubject), leaves, nodes: targets(false), networks: targets(true) },
     ...{ labels: labels && formatRuleLabels(labels), logins, kubernetesGroups, databaseRoles, databases },
-    ...(rule.apps && { apps: rule.apps.map(({ host }) => encodeAppKey(host)), leaves: undefined, logins: undefined }),
+    ...(rule.apps && { apps: rule.apps.map(encodeNamedApp), leaves: undefined, logins: undefined }),
     reservedFor,
     publish: publish?.map(formatPublishLocation),
     ...formatTemporaryKeys(rule),
@@ -250,12 +254,15 @@ function decodeRule(
   upstreams: ReadonlyMap<string, Target>,
 ): readonly (Rule | undefined)[] {
   const deniesDatabases = encoded.effect === 'deny' && 'databaseRoles' in encoded;
+  const toApp = (name: string): NamedApp => decodeNamedApp(toNamedApp(name, upstreams.get(name)));
   return toDocumentRule(deniesDatabases ? { ...encoded, effect: 'allow' } : encoded, capabilities).map((written) => {
     const rule = ruleSchema.safeParse(written).data;
     if (rule === undefined) return undefined;
     if (reservedFor !== undefined && capabilities.includes(APP_RULES))
-      return { ...rule, reservedFor: reservedFor.map((host) => toNamedApp(host, upstreams.get(host))) };
-    return deniesDatabases ? { ...rule, effect: 'deny' } : withUpstreams(rule, upstreams);
+      return { ...rule, reservedFor: reservedFor.map(toApp) };
+    if (deniesDatabases) return { ...rule, effect: 'deny' };
+    const apps = rule.apps?.map(({ host }) => toApp(host));
+    return apps === undefined ? rule : withApps(rule, apps);
   });
 }
 

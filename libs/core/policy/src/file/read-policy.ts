@@ -10,6 +10,7 @@ import { pathInRule, subjectPathsInRule } from './warning-paths.ts';
 import type { PolicyWarning } from './warning-paths.ts';
 import { findPolicyWarnings } from './warnings.ts';
 import type { KnownNames } from './warnings.ts';
+import { findRouteProblems } from './route-problems.ts';
 import { findWildcardProblems } from './wildcard-problems.ts';
 import { resolveApps } from '../rules/reservations.ts';
 
@@ -101,7 +102,8 @@ function read(written: string, known: KnownNames | undefined, isNew: boolean): R
   problems.push(...duplicateNames(plain, document));
   problems.push(...omittedLabelValues(plain, document).slice(0, MAX_COLLECTED_PROBLEMS));
   if (isNew || !parsed.success) problems.push(...strayPortProblems(plain, document).slice(0, MAX_COLLECTED_PROBLEMS));
-  for (const { path, message } of parsed.success && isNew ? findWildcardProblems(parsed.data) : [])
+  const checks = [findWildcardProblems, findRouteProblems];
+  for (const { path, message } of parsed.success && isNew ? checks.flatMap((find) => find(parsed.data)) : [])
     problems.push({ ...document.locate(path), message });
   if (problems.length > 0 || !parsed.success) return refuse(problems, document);
   const strays = coverStrayPorts(parsed.data, plain);

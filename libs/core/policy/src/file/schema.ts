@@ -4,7 +4,7 @@ import { SSH_PORT } from '../rules/ports.ts';
 import { SHARING_WAYS } from '../rules/types.ts';
 import type { Policy, Rule, SharingEntry } from '../rules/types.ts';
 import * as z from 'zod';
-import { APP_KEYS, appSchema } from './apps.ts';
+import { APP_KEYS, ROUTE_KEYS, appSchema } from './apps.ts';
 import { MAX_DATABASE_ROLES, parseDatabasePattern, parseDatabaseRole } from './databases.ts';
 import {
   parseAdmin,
@@ -311,13 +311,14 @@ export function formatSchemaIssue(issue: z.core.$ZodIssue): string {
   switch (issue.code) {
     case 'unrecognized_keys': {
       const ruleKeys = issue.path.at(-1) === 'requestable' ? REQUESTABLE_KEYS : RULE_KEYS;
-      const known = issue.path.length === 0 ? KEYS : (SECTION_KEYS.get(issue.path[0]) ?? ruleKeys);
+      const sectionKeys = issue.path.at(-2) === 'routes' ? ROUTE_KEYS : SECTION_KEYS.get(issue.path[0]);
+      const known = issue.path.length === 0 ? KEYS : (sectionKeys ?? ruleKeys);
       const unknown = issue.keys
         .slice(0, 3)
         .map((each) => quoteAscii(each))
         .join(', ');
       const more = issue.keys.length > 3 ? ` and ${issue.keys.length - 3} more` : '';
-      if (issue.keys[0] === 'ports' && known !== APP_KEYS)
+      if (issue.keys[0] === 'ports' && issue.path[0] !== 'apps')
         return `unknown key ${unknown}; write ports after the node name, as in nodes: ['web:80,443']`;
       if (known === RULE_KEYS && issue.keys.some((key) => key === 'site' || key === 'leaf'))
         return `unknown key ${unknown}${more}; list a rule's sites under sites, as in sites: [berlin]`;

@@ -1,5 +1,5 @@
 /** Groups the hosts of all sites by the rules that match them, so that the policy is evaluated once per group. */
-import { isNetworkHost, isNetworkPattern } from '@xylem/base';
+import { formatTarget, isNetworkHost, isNetworkPattern } from '@xylem/base';
 import { matchesLabelSelector } from '../labels/selector.ts';
 import { getNodeLabels } from '../labels/site-labels.ts';
 import { formatTargetPattern } from '../file/grammar.ts';
@@ -9,9 +9,10 @@ import { coversTargetPattern, isRestrictingRule, matchesTargetHost } from '../ru
 import { matchesPattern } from '../rules/pattern.ts';
 import { findLeafRules } from '../rules/rule-index.ts';
 import type { NamedApp, Policy, PolicyQuery, PortSpec, Rule, TargetPattern } from '../rules/types.ts';
-import { intersectPeriods, isEmptyPeriod, overlaps } from './periods.ts';
+import { intersectPeriods, isEmptyPeriod, overlaps, splitPeriod } from './periods.ts';
 import type { ApprovedRule, Period, ReportFilter, ReportSite, ReportState, RowTarget } from './types.ts';
-import { listRuleApps, projectOntoApp, toNamedApp } from '../rules/apps.ts';
+import { listNamedUpstreams, listRuleApps, projectOntoApp } from '../rules/apps.ts';
+import { listRouteRules } from '../rules/route-rules.ts';
 
 /** A rule of the policy or of a request, with the period in which it applies. */
 export interface TimedRule extends Omit<ApprovedRule, 'request'> {
@@ -89,7 +90,8 @@ export class TargetGrouper {
   readonly #groups = new Map<string, Map<string, TargetGroup>>();
 
   /** @param isRelevant Selects the rules that concern at least one of the users. */
-  constructor({ policy, approved, period }: ReportState, filter: ReportFilter, isRelevant: (rule: Rule) => boolean) {
+  constructor(state: ReportState, filter: ReportFilter, isRelevant: (rule: Rule) => boolean) {
+    const { policy, approved, period } = state;
     const limit = (each: TimedRule): TimedRule => ({
       ...each,
       period: intersectPeriods(each.period, {
@@ -97,7 +99,8 @@ export class TargetGrouper {
         untilMs: Math.min(period.untilMs, each.rule.untilMs ?? Infinity),
       }),
     });
-    this.#rules = [...policy.rules.map((rule) => ({ rule, period })), ...approved]
+    const timed = [...policy.rules.flatMap((rule) => (rule.isForRoutes ? [] : { rule, period })), ...approved];
+    this.#rules = [...timed, ...listTimedRouteRules(state, timed)]
       .map(limit)
       .filter((each) => !isEmptyPeriod(each.period) && isRelevant(each.rule));
     const rules = this.#rules.map(({ rule }, index) => ({ ...rule, name: String(index) }));
@@ -149,8 +152,8 @@ export class TargetGrouper {
     const named = rules.flatMap(({ rule }) => listRuleApps(rule));
     // No rule names an app whose upstream is another name for a closed port.
     const others = restricting.some(({ rule }) => rule.reservedFor) ? [...(this.#policy.apps ?? [])] : [];
-    const apps = [...named, ...others.flatMap(([host, app]) => (app.leaf === leaf ? toNamedApp(host, app) : []))];
-    for (const app of new Map(apps.map((each) => [each.host, each])).values()) {
+    const apps = [...named, ...others.flatMap(([host, app]) => listNamedUpstreams(host, app))];
+    for (const app of new Map(apps.map((each) => [`${each.host} ${formatTarget(each)}`, each])).values()) {
       const selected = hasPatterns ? [{ node: app.node, port: this.#filter.port }] : nodes;
       if (app.leaf === leaf && selected.some(({ node, port = app.port }) => node === app.node && port === app.port))
         added += this.#putApp(app, site, allowing, restricting);
@@ -171,7 +174,9 @@ export class TargetGrouper {
     // These match no request to the app. They tell `findTerms` whose port is closed, and when.
     const reserving = restricting
       .filter(
-        ({ rule }) => rule.reservedFor?.some((each) => each.host === host) === true || closesOtherName(rule, site, app),
+        ({ rule }) =>
+          rule.reservedFor?.some((each) => each.host === host && formatTarget(each) === formatTarget(app)) === true ||
+          closesOtherName(rule, site, app),
       )
       .map(({ rule, source }): HostRule => ({ source, ports: [], key: rule.name }));
     return this.#put(
@@ -209,6 +214,29 @@ export class TargetGrouper {
     }
     return matching.length;
   }
+}
+
+/** Extends rules to the routes of apps, under the labels that the site of each app's own upstream had at the time. */
+function listTimedRouteRules(
+  { policy, sites, period }: ReportState,
+  rules: readonly TimedRule[],
+): readonly TimedRule[] {
+  const routed = [...(policy.apps ?? [])].filter(([, app]) => app.options?.routes !== undefined);
+  const numbered = routed.length === 0 ? [] : rules.map(({ rule }, index) => ({ ...rule, name: String(index) }));
+  return [...Map.groupBy(routed, ([, app]) => app.leaf)].flatMap(([leaf, apps]) => {
+    const known = sites.filter((site) => site.leaf === leaf);
+    const periods = known.map((site) => site.period);
+    // The routes stay open while the site has no agent.
+    return splitPeriod(period, periods).flatMap((part) => {
+      const labels = known.find((site) => overlaps(site.period, part))?.labels;
+      const siteLabels = new Map(labels === undefined ? [] : [[leaf, labels]]);
+      return listRouteRules({ ...policy, rules: numbered, apps: new Map(apps), siteLabels }).flatMap((rule) => {
+        const source = rules[Number(rule.name)];
+        if (source === undefined) return [];
+        return { ...source, rule: { ...rule, name: source.rule.name }, period: intersectPeriods(source.period, part) };
+      });
+    });
+  });
 }
 
 /**

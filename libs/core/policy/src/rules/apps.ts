@@ -2,7 +2,8 @@
 import { formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { CheckedUpstream, NamedApp, Policy, PolicyQuery, Rule, WebApp } from './types.ts';
-import { decodeAppKey, toSampleHost } from './wildcards.ts';
+import { decodeAppName, listAllUpstreams, listNamedRoutes } from './routes.ts';
+import { toSampleHost } from './wildcards.ts';
 
 const NO_UPSTREAM: Target = { leaf: '', node: '', port: 0 };
 
@@ -20,7 +21,7 @@ interface DialCredential {
  */
 export function findDialledApp({ who, app, wantsHostKey, sshLogin }: DialCredential = {}): string | undefined {
   return who?.$case === 'session' && wantsHostKey !== true && sshLogin === undefined && app
-    ? decodeAppKey(app)
+    ? decodeAppName(app)
     : undefined;
 }
 
@@ -48,9 +49,14 @@ export function withApps(rule: Rule, apps: readonly NamedApp[]): Rule {
   return { ...rule, apps, leaves: [...new Set(apps.flatMap(({ leaf }) => leaf || []))], targets: [], logins: [] };
 }
 
+/** Returns an entry for the app's own upstream, and one for each further upstream of its routes. */
+export function listNamedUpstreams(host: string, app: WebApp | undefined): readonly NamedApp[] {
+  return [toNamedApp(host, app), ...listNamedRoutes(host, app)];
+}
+
 /** Looks up the upstreams of the apps that an app rule names. */
-export function withUpstreams(rule: Rule, upstreams: ReadonlyMap<string, Target> | undefined): Rule {
-  const apps = rule.apps?.map(({ host }) => toNamedApp(host, upstreams?.get(host)));
+export function withUpstreams(rule: Rule, all: Policy['apps']): Rule {
+  const apps = rule.apps?.flatMap(({ host }) => listNamedUpstreams(host, all?.get(host)));
   return apps === undefined ? rule : withApps(rule, apps);
 }
 
@@ -78,7 +84,7 @@ export const MAX_CHECKED_UPSTREAMS = 256;
 /** Returns the distinct upstreams of a leaf cluster's apps, or undefined if it has no apps. */
 export function listCheckedUpstreams({ apps }: Policy, leaf: string): Policy['checkedUpstreams'] {
   const upstreams = new Map<string, CheckedUpstream>();
-  for (const [host, app] of apps ?? []) {
+  for (const [host, app] of listAllUpstreams(apps)) {
     if (app.leaf !== leaf) continue;
     const tls = app.options?.trust && { serverName: selectServerName(app, toSampleHost(host)) };
     upstreams.set(formatTarget(app), { node: app.node, port: app.port, ...tls });

@@ -1,10 +1,11 @@
 /** Decides which apps receive the user's identity in plain headers, which any direct connection to the app can forge. */
 import { formatTarget } from '@xylem/base';
 import { isExclusiveApp, listClosedUpstreams } from './reservations.ts';
+import { findUpstream, listAllUpstreams, listUpstreams } from './routes.ts';
 import type { Policy } from './types.ts';
 
 /**
- * `signed`: only the assertion. `plain`: the plain headers too, because the upstream is closed. `forgeable`: the plain
+ * `signed`: only the assertion. `plain`: the plain headers too, because every upstream is closed. `forgeable`: the plain
  * headers too, because `plainIdentityHeaders` asks for them on an open port.
  */
 export type IdentityHeaders = 'signed' | 'plain' | 'forgeable';
@@ -14,7 +15,7 @@ export function indexIdentityHeaders(apps: Policy['apps']): ReadonlyMap<string, 
   const closed = listClosedUpstreams(apps);
   return new Map(
     [...(apps ?? [])].map(([host, app]) => {
-      if (closed.has(formatTarget(app))) return [host, 'plain'];
+      if (listUpstreams(app).every((upstream) => closed.has(formatTarget(upstream)))) return [host, 'plain'];
       return [host, app.plainIdentityHeaders ? 'forgeable' : 'signed'];
     }),
   );
@@ -33,16 +34,13 @@ export interface ExposedApp {
 /** Returns the apps whose port only other apps have closed, and which a change opens. */
 export function listExposedApps(before: Policy['apps'], after: Policy['apps']): readonly ExposedApp[] {
   const closed = listClosedUpstreams(after);
-  const stays = (host: string, upstream: string): boolean => {
-    const app = after?.get(host);
-    return app !== undefined && formatTarget(app) === upstream;
-  };
-  return [...Map.groupBy(before ?? [], ([, app]) => formatTarget(app))].flatMap(([upstream, apps]) => {
+  const stays = (host: string, upstream: string): boolean => findUpstream(after?.get(host), upstream) !== undefined;
+  return [...Map.groupBy(listAllUpstreams(before), ([, app]) => formatTarget(app))].flatMap(([upstream, apps]) => {
     const closing = apps.flatMap(([host, app]) => (isExclusiveApp(app) ? host : []));
     const [closedBy] = closing;
     if (closedBy === undefined || closed.has(upstream)) return [];
     const isSideEffect = !closing.some((host) => stays(host, upstream));
-    return apps.flatMap(([host]) =>
+    return [...new Map(apps).keys()].flatMap((host) =>
       closing.includes(host) || !stays(host, upstream) ? [] : { host, upstream, closedBy, isSideEffect },
     );
   });

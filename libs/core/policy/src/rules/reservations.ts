@@ -3,8 +3,9 @@
  * lead to it.
  */
 import { formatTarget } from '@xylem/base';
-import { listRuleApps, toNamedApp, withApps, withUpstreams } from './apps.ts';
+import { listNamedUpstreams, listRuleApps, withApps, withUpstreams } from './apps.ts';
 import { isRestrictingRule } from './networks.ts';
+import { listAllUpstreams, listUpstreams } from './routes.ts';
 import { subjectKey } from './rule-index.ts';
 import type { NamedApp, Policy, Rule, WebApp } from './types.ts';
 import { isWildcard, resolveAppKey } from './wildcards.ts';
@@ -35,7 +36,12 @@ export function resolveApps(policy: Policy): Policy {
 
 /** Returns the targets that exclusive apps close, as `node.site:port`. */
 export function listClosedUpstreams(apps: Policy['apps']): ReadonlySet<string> {
-  return new Set([...(apps?.values() ?? [])].filter(isExclusiveApp).map((app) => formatTarget(app)));
+  return new Set(
+    [...(apps?.values() ?? [])]
+      .filter(isExclusiveApp)
+      .flatMap(listUpstreams)
+      .map((app) => formatTarget(app)),
+  );
 }
 
 /** Whether a rule with `reservedFor` stems from an exclusive app. Agents and root proxies can tell that only by its name. */
@@ -49,7 +55,7 @@ export function isExclusiveApp(app: WebApp | undefined): boolean {
 
 /** Closes the upstreams of exclusive apps to everyone, and those of restricted apps to the subjects of their rules. */
 function listReservations(apps: Apps, restricting: readonly Rule[]): readonly Rule[] {
-  const all = [...apps].map(([host, app]) => toNamedApp(host, app));
+  const all = [...apps].flatMap(([host, app]) => listNamedUpstreams(host, app));
   const byUpstream = Map.groupBy(all, (app) => formatTarget(app));
   const reserve = (rule: Rule, owner: NamedApp): Rule => ({
     ...rule,
@@ -94,7 +100,7 @@ function listAliasDenials(apps: Apps, restricting: readonly Rule[]): readonly Ru
         (each) => rule.effect === 'deny' || !hasFactorRule(host, subjectKey(each), rule.untilMs),
       );
       const denial = toDenial(`alias.${rule.name}`, { ...rule, subjects });
-      return subjects.length === 0 ? [] : withApps(denial, [toNamedApp(host, apps.get(host))]);
+      return subjects.length === 0 ? [] : withApps(denial, listNamedUpstreams(host, apps.get(host)));
     });
   });
 }
@@ -107,23 +113,23 @@ function indexAliases(apps: Apps): ReadonlyMap<string, readonly string[]> {
   const toSent = ([host, { options }]: readonly [string, WebApp]): string =>
     options?.hostHeader?.replace(/\.?(?::\d+)?$/, '') ?? host;
   const index = new Map<string, readonly string[]>();
-  for (const [sent, senders] of Map.groupBy(apps, toSent))
+  const upstreams = listAllUpstreams(apps);
+  for (const [sent, senders] of Map.groupBy(upstreams, toSent))
     for (const [host, app] of senders) {
       const same = senders.filter(([, other]) =>
         sent === host ? other.leaf === app.leaf : formatTarget(other) === formatTarget(app),
       );
-      index.set(
-        host,
-        same.map(([name]) => name),
-      );
+      index.set(host, [...(index.get(host) ?? []), ...same.map(([name]) => name)]);
     }
   // A wildcard that passes on the visitor's `Host` sends every name under it that has no app of its own.
-  for (const [host, app] of apps) {
+  for (const [host, app] of upstreams) {
     const key = resolveAppKey(apps, toSent([host, app])) ?? host;
     const wildcard = key !== host && isWildcard(key) ? apps.get(key) : undefined;
     if (wildcard === undefined || wildcard.options?.hostHeader !== undefined) continue;
-    if (wildcard.leaf === app.leaf) index.set(key, [...(index.get(key) ?? []), host]);
-    if (formatTarget(wildcard) === formatTarget(app)) index.set(host, [...(index.get(host) ?? []), key]);
+    const served = listUpstreams(wildcard);
+    if (served.some(({ leaf }) => leaf === app.leaf)) index.set(key, [...(index.get(key) ?? []), host]);
+    if (served.some((each) => formatTarget(each) === formatTarget(app)))
+      index.set(host, [...(index.get(host) ?? []), key]);
   }
   return index;
 }

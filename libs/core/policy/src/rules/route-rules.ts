@@ -13,12 +13,12 @@ import type { Policy, Rule } from './types.ts';
 /** Replaces the rules for routes. They depend on labels and approved requests, so call it after those are set. */
 export function withRouteRules(policy: Policy): Policy {
   const rules = policy.rules.filter(({ isForRoutes }) => isForRoutes !== true);
-  const derived = listRouteRules({ ...policy, rules });
+  const derived = listRouteRules({ ...policy, rules }).map((rule) => ({ ...rule, name: `route.${rule.name}` }));
   if (derived.length === 0 && rules.length === policy.rules.length) return policy;
   return { ...policy, rules: [...rules, ...withFreeNames(derived, rules)] };
 }
 
-/** Returns a rule for the routes of each app, for each rule that matches the port of that app's own upstream. */
+/** Returns a rule for the routes of each app, for each rule that matches the port of that app's own upstream, under that rule's name. */
 export function listRouteRules(policy: Policy): readonly Rule[] {
   return [...(policy.apps ?? [])].flatMap(([host, app]) => {
     const routes = listNamedRoutes(host, app);
@@ -39,7 +39,7 @@ export function listRouteRules(policy: Policy): readonly Rule[] {
 
 function toRouteRule({ name, effect, subjects, untilMs, mfaMs, isLapsed, forbidsDelegation }: Rule): Rule {
   return {
-    name: `route.${name}`,
+    name,
     // A browser cannot open a connection that must be recorded or sealed.
     effect: effect === 'allow' ? 'allow' : 'deny',
     subjects,

@@ -65,6 +65,11 @@ export function encodeNamedApp(app: Target & Pick<NamedApp, 'host' | 'isRoute'>)
   return `xylem-route-${(hash >>> 0).toString(16).padStart(8, '0')}.${encodeAppKey(app.host)}`;
 }
 
+export function decodeNamedApp(app: NamedApp): NamedApp {
+  const host = decodeAppName(app.host);
+  return host === app.host ? app : { ...app, host, isRoute: true };
+}
+
 /** Returns the key of the app that a result of `encodeNamedApp` stands for. */
 export function decodeAppName(name: string): string {
   return decodeAppKey(removeRouteAliases(name));

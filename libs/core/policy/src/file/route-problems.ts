@@ -1,0 +1,30 @@
+/** Finds the routes and names in a policy that could not be sent to other components. */
+import { listNamedRoutes, MAX_ROUTED_HOST_LENGTH, removeRouteAliases } from '../rules/routes.ts';
+import type { Policy } from '../rules/types.ts';
+import { POLICY_LIMITS } from './schema.ts';
+
+interface RouteProblem {
+  readonly path: readonly PropertyKey[];
+  readonly message: string;
+}
+
+export function findRouteProblems({ apps, rules }: Policy): readonly RouteProblem[] {
+  const problems: RouteProblem[] = [];
+  const checkName = (host: string, path: RouteProblem['path']): void => {
+    if (removeRouteAliases(host) !== host)
+      problems.push({ path, message: `${host} is reserved for Xylem itself; choose another host name` });
+  };
+  for (const [index, [host, app]] of [...(apps ?? [])].entries()) {
+    checkName(host, ['apps', index]);
+    const message = `app ${host}: an app with routes needs a host name of at most ${MAX_ROUTED_HOST_LENGTH} characters`;
+    if (app.options?.routes && host.length > MAX_ROUTED_HOST_LENGTH) problems.push({ path: ['apps', index], message });
+  }
+  for (const [index, { name, apps: named = [] }] of rules.entries()) {
+    const path = ['rules', index, 'apps'];
+    for (const { host } of named) checkName(host, path);
+    const count = named.length + named.flatMap(({ host }) => listNamedRoutes(host, apps?.get(host))).length;
+    const message = `rule ${name}: its apps and their routes have more than ${POLICY_LIMITS.names} upstreams; split the rule`;
+    if (count > POLICY_LIMITS.names) problems.push({ path, message });
+  }
+  return problems;
+}
