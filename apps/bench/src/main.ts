@@ -33,6 +33,7 @@ import { benchRegistry } from './registry/measure.ts';
 import { Report } from './report.ts';
 import { benchRoundTrips } from './round-trips.ts';
 import type { BenchOptions, BenchRun } from './run.ts';
+import { benchShare } from './share.ts';
 import { benchSsh } from './ssh.ts';
 import { benchStartup } from './start.ts';
 import { MAX_STEAL_PERCENT, watchStealTime } from './steal.ts';
@@ -63,6 +64,7 @@ const BENCHES: Readonly<Record<string, (run: BenchRun) => Promise<void>>> = {
   start: benchStartup,
   ssh: benchSsh,
   web: benchWeb,
+  share: benchShare,
   survive: benchSurvival,
   storm: benchStorm,
   console: benchConsole,
@@ -116,6 +118,8 @@ const USAGE = `Usage: npm run bench -- <name> [options]
   web         a gallery, a click and transfers in Chromium at 0, 40 and 100 ms, and requests per second, beside nginx
               over ssh -R (needs Chromium, sshd, and the same as distance; installs nginx and h2load)
               [--rounds 3] [--rest 30] [--rtt 0,40,100]
+  share       time until xylem share works, requests through a share and to an app, and dials while 200 shares start
+              [--rounds 3] [--dials 1000]
   survive     pauses in scp, pg_dump, a WebSocket and shells while root proxies, the load balancer and the network fail,
               followed by storm [--mib 1024]
   storm       recovery of 2,000 connections of one client, with every process on one core (needs taskset)

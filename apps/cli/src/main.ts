@@ -25,6 +25,7 @@ const FREQUENT_COMMANDS = new Map<string, () => Promise<AddCommand>>([
   ['connect', async () => (await import('./commands/connect/connect.ts')).addConnectCommand],
   ['ls', async () => (await import('./commands/ls/ls.ts')).addListCommand],
   ['profiles', async () => (await import('./commands/profiles/profiles.ts')).addProfilesCommand],
+  ['share', async () => (await import('./commands/share/share.ts')).addShareCommand],
   ['up', async () => (await import('./commands/up/up.ts')).addUpCommand],
 ]);
 

@@ -23,6 +23,7 @@ import { createAgent } from './components.ts';
 import type { AgentComponents, ComponentOverrides } from './components.ts';
 import { openAgentCredentials } from './credentials.ts';
 import type { DiscoveryAgent } from './discovery/agent.ts';
+import { FEATURES } from './features.ts';
 import { resolveFleetIdentity } from './fleet-identity.ts';
 import type { FleetIdentityDeps } from './fleet-identity.ts';
 import { listRegistries, openOutbound } from './outbound.ts';
@@ -109,7 +110,8 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
   telemetry.metrics.observe(METRIC.webSocketTransport, () => Number(isWebSocket()));
   const tls = await openAgentCredentials(config, { via: proxy, transport }, telemetry);
   const audit: AuditReporter = createAuditReporter(config, ownAudit, () => agent, telemetry);
-  const components = createAgent(config, overrides, { telemetry, audit, proxy, transport, finder }, tls);
+  const services = { telemetry, audit, proxy, transport, finder };
+  const components = createAgent(config, { features: FEATURES, ...overrides }, services, tls);
   const { agent, features, owner, site, tables } = components;
   tls.renewThrough((body) => agent.renew(body));
   const ops = await serveOps({

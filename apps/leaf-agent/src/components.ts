@@ -26,7 +26,6 @@ import { parseHostPort } from '@xylem/net';
 import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { DiscoveryAgent } from './discovery/agent.ts';
-import { FEATURES } from './features.ts';
 import type { ConnectionTables } from './handover/connections.ts';
 import { AgentHandover } from './handover/handover.ts';
 import { Predecessors } from './handover/predecessors.ts';
@@ -51,6 +50,8 @@ export interface ComponentOverrides {
   readonly discovery?: Partial<Omit<LeafConfig, 'leaf' | 'agent'>>;
   readonly resolve?: Resolver;
   readonly features?: readonly StartFeature[];
+  /** Set for the agent inside `xylem share`, which serves only this host name and keeps no site log. */
+  readonly shareHost?: string;
   /** Set if the agent inherited a handover socket, which lets connections survive a restart of the agent. */
   readonly handoverSocket?: HandoverSocket | undefined;
 }
@@ -58,6 +59,7 @@ export interface ComponentOverrides {
 export interface AgentComponents {
   readonly agent: DiscoveryAgent;
   readonly handover: AgentHandover | undefined;
+  readonly policy: LeafPolicyCache;
   readonly tables: ConnectionTables;
   readonly features: readonly AgentFeature[];
   readonly owner: OwnerGate;
@@ -65,13 +67,15 @@ export interface AgentComponents {
   readonly appChecks: AppCheckDeps;
 }
 
+export type AgentCredentials = Pick<ServiceCredentials, 'current' | 'onChange' | 'trustChanged'>;
+
 interface AgentServices extends Outbound {
   readonly telemetry: Telemetry;
   readonly audit: Pick<AuditLog, 'record' | 'healthy'>;
 }
 
 function startFeatures(
-  { features = FEATURES, resolve }: ComponentOverrides,
+  { features = [], resolve }: ComponentOverrides,
   { telemetry: { log }, proxy, transport }: AgentServices,
   parts: Omit<AgentContext, 'log' | 'registries' | 'ask' | 'resolve'>,
 ): readonly AgentFeature[] {
@@ -85,14 +89,14 @@ function startFeatures(
 /** Creates the components that local files configure: the nodes, the networks and the site owner's restrictions. */
 function createSite(
   config: AgentConfig,
-  { resolve }: ComponentOverrides,
+  { resolve, shareHost }: ComponentOverrides,
   { log }: Telemetry,
 ): Pick<AgentComponents, 'owner' | 'site'> & { readonly nodes: NodeList; readonly networks: NetworkGate } {
   const nodes = new NodeList(config.nodes, machineFingerprint());
   const opsPort = parseHostPort(config.ops.listen)?.port ?? 0;
   const networks = new NetworkGate(config.networks, { nodes, resolve, opsPort });
   const owner = new OwnerGate(config, { nodes, networks });
-  const site = new SiteObserver(config.identity.dir, owner, log);
+  const site = new SiteObserver(shareHost === undefined ? config.identity.dir : undefined, owner, log);
   nodes.setRestrictions(owner.describeNodes(), (node) => owner.findOpeningEnd(node));
   owner.onChanged = () => {
     site.changed();
@@ -105,7 +109,7 @@ export function createAgent(
   config: AgentConfig,
   overrides: ComponentOverrides,
   services: AgentServices,
-  tls: ServiceCredentials,
+  tls: AgentCredentials,
 ): AgentComponents {
   const { telemetry, audit, proxy, transport } = services;
   const { leaf, agent, domain, root } = config;
@@ -151,7 +155,15 @@ export function createAgent(
         networks,
         owner,
         proveSite: () => owner.proveSite(leaf, tls.current().cert),
-        issuer: new GrantIssuer({ leaf, authenticator, policy, networks, nodes, owner }),
+        issuer: new GrantIssuer({
+          leaf,
+          authenticator,
+          policy,
+          networks,
+          nodes,
+          owner,
+          shareHost: overrides.shareHost,
+        }),
         ...tables,
         ...shared,
         admitsDials: handover && (() => handover.admitsDials()),
@@ -167,7 +179,7 @@ export function createAgent(
     },
   );
   const appChecks = { policy, nodes, networks, owner, resolve: overrides.resolve };
-  return { agent: discovery, handover, tables, features, owner, site, appChecks };
+  return { agent: discovery, handover, policy, tables, features, owner, site, appChecks };
 }
 
 function identifyDeployment(domain: string, ca: string): DeploymentIdentity {

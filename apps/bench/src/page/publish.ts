@@ -31,6 +31,7 @@ const PUBLISHED = [
   'pgbench',
   'database',
   'start',
+  'share',
   'survive',
   'console',
   'recorded',

@@ -75,10 +75,9 @@ function tick(): void {
 function startAgent({ leaf, tls }: (typeof unstarted)[number]): Agent {
   const transport = new TransportSelector({ mode: 'auto', toleratesOverload: true });
   const services = { telemetry, audit: { record: ignore, healthy: true }, proxy: undefined, transport };
-  const renewal = { notAfterMs: () => Infinity, trustChanged: ignore, renewThrough: ignore, close: ignore };
   const { agent } = createAgent({ ...config, leaf }, isPaced ? PACED : {}, services, {
     ...memoryTlsSource(tls),
-    ...renewal,
+    trustChanged: ignore,
   });
   if (isPaced) paceDials(agent);
   agents.push(agent);

@@ -9,7 +9,7 @@ import { variable } from '@xylem/client/terminal/config';
 import { listProfiles, selectLogin } from '@xylem/client/profiles/profiles';
 
 /** Non-administrative commands that change a deployment. Administrative commands are detected by `--admin-dir`. */
-const USER_COMMANDS = ['access', 'delegate', 'kill', 'mfa', 'passkeys', 'passwd', 'publish', 'ssh-keys'];
+const USER_COMMANDS = ['access', 'delegate', 'kill', 'mfa', 'passkeys', 'passwd', 'publish', 'share', 'ssh-keys'];
 /** Names of read-only commands and subcommands. An unlisted command is assumed to change the deployment. */
 const READING = 'audit backup check diff doctor export get history ls report show ssh-authority status verify'.split(
   ' ',

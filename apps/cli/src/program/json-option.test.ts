@@ -37,6 +37,7 @@ const WITHOUT_JSON = {
     'delegate rm',
     'ready',
     'restore',
+    'share rm',
     'site unpin',
     'ssh-keys rm',
     'tokens rm',

@@ -39,6 +39,7 @@ import { addReadyCommand } from '../commands/ready/ready.ts';
 import { addRestoreCommand } from '../commands/restore/restore.ts';
 import { addServerCommand, startServer } from '../commands/server/server.ts';
 import { addServiceAccountsCommand } from '../commands/service-accounts/service-accounts.ts';
+import { addShareCommand } from '../commands/share/share.ts';
 import { addSiteCommand } from '../commands/site/site.ts';
 import { addSshKeysCommand } from '../commands/ssh-keys/ssh-keys.ts';
 import { addStatusCommand } from '../commands/status/status.ts';
@@ -80,7 +81,7 @@ const GROUPS = new Map([
       'completion',
     ],
   ],
-  ['Access:', ['up', 'down', 'ls', 'forward', 'proxy', 'connect', 'apps', 'publish', 'delegate', 'access']],
+  ['Access:', ['up', 'down', 'ls', 'forward', 'proxy', 'connect', 'apps', 'share', 'publish', 'delegate', 'access']],
   ['Monitoring and troubleshooting:', ['doctor', 'status', 'ready', 'top', 'kill']],
   [
     'Administration (log in as an administrator, or run on the server):',
@@ -149,6 +150,7 @@ const COMMANDS: readonly AddCommand[] = [
   (program, terminal) => addRestoreCommand(program, terminal, startServer),
   addServerCommand,
   addServiceAccountsCommand,
+  addShareCommand,
   addSiteCommand,
   addSshKeysCommand,
   addStatusCommand,

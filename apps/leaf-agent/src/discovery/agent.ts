@@ -100,6 +100,10 @@ export class DiscoveryAgent implements AgentHost {
   readonly runner: AgentRunner;
   /** Set before `start` if the agent accepts remote upgrades. */
   upgrades: UpgradeHandler | undefined;
+  /** Called when `status` may have changed. */
+  onSettled: (() => void) | undefined;
+  /** Receives the requests that root proxies have answered, if this is the agent of a share. */
+  requestsLogged: ((log: wire.RequestLog) => void) | undefined;
   readonly #deps: DiscoveryAgentDeps;
   readonly #config: LeafConfig;
   readonly #observer: DiscoveryObserver;
@@ -276,6 +280,7 @@ export class DiscoveryAgent implements AgentHost {
     this.#observer.changed(status);
     this.#tracer.settled(status);
     this.#reporter.touch();
+    this.onSettled?.();
   }
 
   perform(effect: LeafEffect): void {

@@ -43,15 +43,17 @@ export function toActorFields({
 export class SiteObserver {
   readonly #owner: OwnerGate;
   readonly #log: Log;
-  readonly #file: SiteLog;
+  readonly #file: SiteLog | undefined;
   readonly #sessions = new Map<Connection, () => SiteSession>();
   readonly #logins = new BoundedMap<string, SignedLogin>(MAX_LOGINS);
   #challenge = randomUUID();
 
-  constructor(directory: string, owner: OwnerGate, log: Log) {
+  /** @param directory Undefined if the agent keeps no site log. */
+  constructor(directory: string | undefined, owner: OwnerGate, log: Log) {
     this.#owner = owner;
     this.#log = log;
-    this.#file = new SiteLog(directory, (detail) => log.warn(EVENT.siteProblem, { detail }));
+    if (directory !== undefined)
+      this.#file = new SiteLog(directory, (detail) => log.warn(EVENT.siteProblem, { detail }));
     this.#warn();
   }
 
@@ -59,13 +61,13 @@ export class SiteObserver {
    * Logs the state of the site owner's switch and lock, whose files may have been edited while no agent was running.
    */
   started(): void {
-    this.#file.add('started', { detail: describeOwnerState(this.#owner.state) });
+    this.#file?.add('started', { detail: describeOwnerState(this.#owner.state) });
   }
 
   /** Logs a change to the site owner's switch or lock. */
   changed(): void {
     const detail = describeOwnerState(this.#owner.state);
-    this.#file.add('changed', { detail });
+    this.#file?.add('changed', { detail });
     this.#log.info(EVENT.siteChanged, { detail });
     this.#warn();
   }
@@ -86,16 +88,16 @@ export class SiteObserver {
       const event = verdict?.kind === 'granted' && outcome !== 'denied' ? 'failed' : 'refused';
       // Cancelling a dial must not hide why it was refused.
       const cause = verdict?.kind === 'refused' ? verdict.detail : detail;
-      this.#file.add(event, { ...entry, outcome, detail: cause.slice(0, MAX_TEXT) });
+      this.#file?.add(event, { ...entry, outcome, detail: cause.slice(0, MAX_TEXT) });
       return undefined;
     }
     if (open.resume !== undefined) {
-      if (!isStandbyRequest(open.resume)) this.#file.add('resumed', entry);
+      if (!isStandbyRequest(open.resume)) this.#file?.add('resumed', entry);
       return undefined;
     }
     const { user, signed } = verdict.requester;
     if (signed !== undefined) this.#logins.set(signed.key, signed);
-    this.#file.add('connected', entry);
+    this.#file?.add('connected', entry);
     return { ...facts, user, since: new Date().toISOString() };
   }
 
@@ -107,7 +109,7 @@ export class SiteObserver {
   ended(carried: Connection, end: ByteCounts & { readonly detail: string }): void {
     const session = this.#sessions.get(carried)?.();
     if (this.#sessions.delete(carried))
-      this.#file.add('ended', { ...session, ...end, detail: end.detail.slice(0, 256) });
+      this.#file?.add('ended', { ...session, ...end, detail: end.detail.slice(0, 256) });
   }
 
   /**
@@ -120,7 +122,7 @@ export class SiteObserver {
     const { state } = this.#owner;
     return {
       ...state,
-      problems: state.problems.concat(this.#file.problems),
+      problems: state.problems.concat(this.#file?.problems ?? []),
       sessions: Array.from(this.#sessions.values(), (describe) => describe()),
       logins: [...this.#logins.values()].reverse(),
       challenge: this.#challenge,
@@ -137,8 +139,8 @@ export class SiteObserver {
     this.#challenge = randomUUID();
   }
 
-  flush(): Promise<void> {
-    return this.#file.flush();
+  async flush(): Promise<void> {
+    await this.#file?.flush();
   }
 
   #warn(): void {

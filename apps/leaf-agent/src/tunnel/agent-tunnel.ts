@@ -43,6 +43,7 @@ export interface TunnelOwner {
   renewalDue?(trustGeneration: number): void;
   policyReceived(tunnel: AgentTunnel, message: PolicyMessage): Promise<void>;
   upgradeOrdered?(order: tunnel.UpgradeOrder): Promise<void>;
+  readonly requestsLogged?: ((log: tunnel.RequestLog) => void) | undefined;
   pinged?(roundTripMs: number): void;
   silent?(tunnel: AgentTunnel, silentMs: number): void;
   ended(tunnel: AgentTunnel, end: TunnelCloseInfo): void;
@@ -269,6 +270,8 @@ export class AgentTunnel implements PingHost {
         return this.#agent.renewalDue?.(Number(kind.value.trustGeneration));
       case 'upgradeOrder':
         return this.#agent.upgradeOrdered?.(kind.value);
+      case 'requestLog':
+        return this.#agent.requestsLogged?.(kind.value);
       case 'discoveryRequest':
         this.#gossip.keep(kind.value);
         return this.#agent.received(this, kind);

@@ -51,6 +51,8 @@ export type {
   LabelledHistogram,
   Metrics,
 } from './telemetry/metrics.ts';
+export { createMetrics } from './telemetry/metrics.ts';
+export { NOOP_TRACING } from './telemetry/tracing.ts';
 export { ATTRIBUTE, EVENT, METRIC, SPAN } from './telemetry/names.ts';
 export { serveOps } from './telemetry/ops.ts';
 export type { OpsServer } from './telemetry/ops.ts';

@@ -249,6 +249,14 @@ export class Rig {
     return port;
   }
 
+  /** Adds a further user, and resolves with the directory of the user's login. */
+  async addUser(name: string): Promise<string> {
+    if (this.#registry === undefined) throw new Error('start the registry before adding a user');
+    const adminClient = new AdminClient(join(this.#registry.component.path, 'admin'), this.#registryAddress);
+    await adminClient.addUser(name, new Secret(randomUUID()), undefined).finally(() => adminClient.close());
+    return (await this.#files.writeUserCredentials(name, DOMAIN)).files.path;
+  }
+
   createFleetToken(maxUses: number): Promise<string> {
     if (this.#registry === undefined) throw new Error('start the registry before creating a token');
     const adminClient = new AdminClient(join(this.#registry.component.path, 'admin'), this.#registryAddress);

@@ -13,6 +13,7 @@ import type { NodeList } from '../nodes/list.ts';
 import type { OwnerGate } from '../owner/gate.ts';
 import type { DialAuthenticator, DialRefusal, DialRequester } from '../trust/dial-authenticator.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
+import { findShareDenial } from './share.ts';
 
 /** Limit on the length of an account name in refusals and the audit log, because the client chooses the name. */
 const MAX_SHOWN_ACCOUNT = 64;
@@ -24,6 +25,8 @@ export interface GrantIssuerDeps {
   readonly networks: Pick<NetworkGate, 'resolve' | 'findDatabases'>;
   readonly nodes: Pick<NodeList, 'book'>;
   readonly owner: OwnerGate;
+  /** Set for the agent inside `xylem share`. */
+  readonly shareHost?: string | undefined;
 }
 
 /** A dial to a target that the agent's own configuration offers. */
@@ -198,6 +201,9 @@ export class GrantIssuer {
       detail,
       user,
     });
+    const { shareHost } = this.#deps;
+    const shareDenial = shareHost === undefined ? undefined : findShareDenial(shareHost, policy, asked);
+    if (shareDenial !== undefined) return refuse(shareDenial);
     const issuedAtMs = this.#deps.policy.currentTimeMs();
     const grant = evaluateGrant(policy, asked, issuedAtMs);
     if (grant.kind === 'denied') return refuse(grant);

@@ -61,6 +61,8 @@ export class GrantBench {
   readonly policy: LeafPolicyCache;
   readonly grants: OpenGrants;
   whileDialWaits = (): Promise<void> => Promise.resolve();
+  /** Makes the agent one that runs inside `xylem share`. */
+  shareHost: string | undefined;
   readonly nodes: NodeList;
   readonly owner: OwnerGate;
   readonly #networks: NetworkGate;
@@ -180,6 +182,7 @@ export class GrantBench {
       networks: this.#networks,
       nodes: this.nodes,
       owner: this.owner,
+      shareHost: this.shareHost,
     });
     const listed = this.#networks.find(node, port);
     assert.ok(listed.kind === 'listed');

@@ -29,6 +29,7 @@ const DEPLOYMENT_FILES = [
   'nodes',
   'paths.json',
   'root-proxies',
+  'share-keys',
   'signing-key',
   'ssh',
   'transport.json',

@@ -1,0 +1,31 @@
+/** The key of `xylem share --key`. Each name has its own, so that a guest of one share cannot open another. */
+import { randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { PUBLICATION_KEY_PREFIX } from '@xylem/api';
+import { makePrivateDirectory, readSecret, writeKeyFile } from '@xylem/pki';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+
+export interface ShareKey {
+  readonly secret: string;
+  /** Stores a new key. Call it once the share has started, so that a refused `--new-key` leaves the old key in place. */
+  readonly save: () => void;
+}
+
+const KEY_BYTES = 32;
+const KEY_SYNTAX = new RegExp(`^${PUBLICATION_KEY_PREFIX}[0-9a-f]{${2 * KEY_BYTES}}$`);
+
+export async function openShareKey(directory: string, name: string, isReplaced: boolean): Promise<ShareKey> {
+  const file = join(directory, 'share-keys', name);
+  if (isReplaced || !existsSync(file)) {
+    const secret = `${PUBLICATION_KEY_PREFIX}${randomBytes(KEY_BYTES).toString('hex')}`;
+    const save = (): void => {
+      makePrivateDirectory(dirname(file));
+      writeKeyFile(file, `${secret}\n`);
+    };
+    return { secret, save };
+  }
+  const secret = (await readSecret(file, 'key of the share')).reveal();
+  if (KEY_SYNTAX.test(secret)) return { secret, save: () => undefined };
+  throw new CommandError(STATUS.usage, `${file} does not hold the key of a share; replace it with --new-key`);
+}
