@@ -5,7 +5,7 @@ import { operation } from '@xylem/operations/operation';
 import type { Call, Operation } from '@xylem/operations/operation';
 import { IDENTITIES_PREFIX, decodeIdentity, identityKey } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';
-import { findSharedAppHost } from '@xylem/policy';
+import { findSharedAppHost, listUpstreams } from '@xylem/policy';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { isUnlisted } from '../certificates/identities/identities.ts';
@@ -175,7 +175,7 @@ function findReferences(
   );
   return {
     rules: rules.map(({ name }) => name),
-    apps: [...(policy.apps ?? [])].filter(([, app]) => isLost(app)).map(([host]) => host),
+    apps: [...(policy.apps ?? [])].filter(([, app]) => listUpstreams(app).some(isLost)).map(([host]) => host),
     published: [...published.values()].filter(isLost).map(({ at }) => findSharedAppHost(at) ?? at),
   };
 }

@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { formatTarget } from '@xylem/base';
 import type { SiteLabelMap } from '@xylem/policy/labels';
-import { decodeAppsWithOptions, mergeGroupMembers, slicePolicyForLeaf } from '@xylem/policy';
+import { decodeAppsWithOptions, mergeGroupMembers, slicePolicyForLeaf, listUpstreams } from '@xylem/policy';
 import type { Policy, Rule } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import { readReceivedPolicy } from '@xylem/proxy/auth/received-policy';
@@ -139,7 +139,7 @@ function findLeavesWithChangedApps(before: LeafPolicyInputs, after: LeafPolicyIn
   if (before.version === after.version) return new Set();
   const indexUpstreams = ({ policy, appsWithOptions = '' }: LeafPolicyInputs): ReadonlyMap<string, string> => {
     const apps = [...(policy.apps?.values() ?? []), ...decodeAppsWithOptions(appsWithOptions).apps.values()];
-    return new Map(apps.map((app) => [formatTarget(app), app.leaf]));
+    return new Map(apps.flatMap(listUpstreams).map((app) => [formatTarget(app), app.leaf]));
   };
   const [old, current] = [indexUpstreams(before), indexUpstreams(after)];
   return new Set(

@@ -13,7 +13,7 @@ import { readClaims } from './statement-claims.ts';
 import { WildcardSessionLimit } from './wildcard-sessions.ts';
 import type { DialAuthorizer, PublishedDial } from '@xylem/proxy/auth/authorizer';
 import type { AuthenticatedUser, ReauthorizeDial, TokenAuthFailure } from '@xylem/proxy/auth/principal';
-import { UNCONFIRMED_PREFIX, encodeAppKey, findSharedAppHost, isWildcard } from '@xylem/policy';
+import { UNCONFIRMED_PREFIX, findSharedAppHost, isWildcard, encodeNamedApp, findUpstream } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
 
 export interface TokenSessionsDeps extends VerifierOptions {
@@ -74,7 +74,10 @@ export class TokenSessions {
       fetchStatement: async (what, deadlineMs) => {
         const [app = '', accessToken = '', published = '', , groups, lasting] = what.split(' ');
         const origin = app !== '' && lasting !== undefined && { isFromCookie: true };
-        const response = await deps.fetchStatement({ accessToken, key, app, published, ...origin }, deadlineMs);
+        // The key of a publication has its target in the place of the groups.
+        const upstream = published === '' ? lasting : groups;
+        const request = { accessToken, key, app, published, ...origin, ...(upstream && { upstream }) };
+        const response = await deps.fetchStatement(request, deadlineMs);
         const { statement, assertion, validMs, mfaProof, userId = '', userCreatedAtMs = 0n } = response;
         await this.#keepMfaProof(accessToken, mfaProof);
         const session = published === '' ? undefined : await this.#verifier.session(statement);
@@ -127,7 +130,7 @@ export class TokenSessions {
       const [session = '', assertion = '', , userId, createdAtMs, untilMs] = cached.split(' ');
       const account = { user, userId: userId || undefined, userCreatedAtMs: Number(createdAtMs) };
       const ask: AuthenticatedUser['ask'] = (target) => ({
-        ...this.#signDial(session, target, encodeAppKey(appKey) || undefined),
+        ...this.#signDial(session, target, appKey || undefined),
         mfaProof: this.#mfaProofs.get(token)?.text,
       });
       const lastMfaAt = (maxAgeMs: number): Promise<number> => this.#lastMfaAt(token, maxAgeMs);
@@ -177,7 +180,7 @@ export class TokenSessions {
       if (app === '') return false;
       const [user, found] = [decodeURIComponent(name), authorizer.served.findApp(app)];
       const served = found?.app;
-      if (key !== this.#formatKey(app, token, user, lasting === undefined ? undefined : served)) return true;
+      if (key !== this.#formatKey(app, token, user, findUpstream(served, lasting))) return true;
       const endMs =
         served &&
         authorizer.findExpiry({ user, leaf: served.leaf, node: served.node, port: served.port, app: found.key });
@@ -233,8 +236,12 @@ export class TokenSessions {
     return (await this.#statements.obtain(key, SESSION_IDLE_MS)).split(' ')[0] ?? '';
   }
 
-  #signDial(session: string, { port }: Pick<SignedDialFields, 'port'>, app: string | undefined): carry.UserRequest {
-    return { who: { $case: 'session', value: session }, signature: unsignedDial(this.#deps.proxy, port), app };
+  #signDial(session: string, target: Omit<SignedDialFields, 'user'>, appKey: string | undefined): carry.UserRequest {
+    const { proxy, authorizer } = this.#deps;
+    const served = appKey === undefined ? undefined : authorizer.served.apps.get(appKey);
+    const isRoute = served?.options?.routes !== undefined && formatTarget(served) !== formatTarget(target);
+    const app = appKey && encodeNamedApp({ ...target, host: appKey, ...(isRoute && { isRoute }) });
+    return { who: { $case: 'session', value: session }, signature: unsignedDial(proxy, target.port), app };
   }
 
   /**

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { escapeUnprintable, listFirst, quoteShellWord } from '@xylem/base';
+import { escapeUnprintable, listFirst, quoteAscii, quoteShellWord } from '@xylem/base';
 import { formatColumns } from '@xylem/status';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -66,6 +66,7 @@ Examples:
   xylem apps add photos.example.com photos.home:2283            add an app that requires sign-in
   xylem apps set photos.example.com --open-to group:family      let a group open it
   xylem apps add '*.preview.example.com' ingress.berlin:80      add every name of that level
+  xylem apps set shop.example.com --route /api=api.home:8080    send one path to another node
   xylem apps share photos.example.com --for 7d                  print a link for a guest
   xylem apps share git.example.com --name ci --path /api/hooks  print a key for a webhook`;
 
@@ -82,11 +83,15 @@ export function addAppsCommand(program: Command, terminal: Terminal): void {
     showApp(registry, self, false),
   );
   withAppOptions(
-    add('set <host> [node.site:port]', "change an app; changing its node or port revokes the app's keys", put),
+    add('set <host> [node.site:port]', "change an app; changing its node, port or routes revokes the app's keys", put),
   )
     .option('--no-public', 'undo --public')
     .option('--disallow <user|group:name>', 'undo an --open-to or --allow (repeatable)', append)
-    .option('--unset <option>', 'remove an option, named as in the output of xylem apps show (repeatable)', append);
+    .option(
+      '--unset <option>',
+      "remove an option or a route's path, named as in the output of xylem apps show (repeatable)",
+      append,
+    );
   add('rm <host>', 'remove an app, with its keys and its OpenID client', async ({ channel, deadlineMs }, self) => {
     const host = readHost(self);
     const { change } = await channel.unary(AdminService.removeApp, { host }, deadlineMs);
@@ -127,6 +132,11 @@ function withAppOptions(command: Command): Command {
       append,
     )
     .option(
+      '--route <path=node.site:port>',
+      'send this path, and those below it, to another upstream (repeatable)',
+      append,
+    )
+    .option(
       '--exclusive',
       "close the app's port to direct connections; an app that relies on Xylem-User receives it only then",
     )
@@ -154,6 +164,7 @@ async function putApp(registry: Registry, self: Command, terminal: Terminal): Pr
     openTo = [],
     disallow = [],
     unset = [],
+    route = [],
     source,
     ...flags
   } = self.opts<Partial<Record<string, string[]>>>();
@@ -167,7 +178,7 @@ async function putApp(registry: Registry, self: Command, terminal: Terminal): Pr
     const values = flags[new Option(usage).attributeName()];
     return values === undefined ? [] : { name, values };
   });
-  const options = [...unset.map((name) => ({ name, values: [] })), ...given];
+  const options = [...unset.map((name) => ({ name, values: [] })), ...given, ...route.map(parseRoute)];
   for (const name of ['exclusive', 'plainIdentityHeaders', 'webdav'])
     if (name in flags) options.push({ name, values: ['true'] });
   const request = {
@@ -201,6 +212,15 @@ async function putApp(registry: Registry, self: Command, terminal: Terminal): Pr
   return showApp(registry, self, true);
 }
 
+function parseRoute(text: string): admin.AppOption {
+  const [, name, upstream] = /^(\/[^=]*)=(.+)$/.exec(text) ?? [];
+  if (name !== undefined && upstream !== undefined) return { name, values: [upstream] };
+  throw new CommandError(
+    STATUS.usage,
+    `invalid route ${quoteAscii(text)}; write a path and its upstream, as in --route /api=api.berlin:8080`,
+  );
+}
+
 /** Rejects if the registry would refuse a change. */
 async function checkChange(
   { channel, deadlineMs }: Registry,
@@ -230,9 +250,9 @@ async function listApps({ channel, deadlineMs }: Registry, self: Command): Promi
   const apps = pages.flatMap((page) => page.apps);
   if (self.opts<JsonFlag>().json === true) return formatJsonOutput({ apps });
   if (apps.length === 0) return 'there are no apps; add one: xylem apps add HOST NODE.SITE:PORT\n';
-  const rows = apps.map(({ host, url, upstream, keys, upstreamProblem, certificateProblem, rulesProblem }) => [
+  const rows = apps.map(({ host, url, upstream, routes, keys, upstreamProblem, certificateProblem, rulesProblem }) => [
     url,
-    upstream,
+    [upstream, ...routes.map((route) => `${route.path}=${route.upstream}`)].join(' '),
     String(keys.filter(({ isValid }) => isValid).length),
     upstreamProblem + certificateProblem + rulesProblem === ''
       ? ''
@@ -264,6 +284,7 @@ async function showApp(registry: Registry, self: Command, mayWait: boolean): Pro
   const nobody = `nobody; to add someone: xylem apps set ${quoteShellWord(app.host)} --open-to USER`;
   const lines = [
     `${app.url} leads to ${app.upstream}`,
+    ...app.routes.map(({ path, upstream }) => `${path} leads to ${upstream}`),
     `may sign in: ${userCount === 0 ? nobody : listFirst(users, MAX_NAMED_USERS, userCount)}`,
     ...(portUserCount === undefined
       ? []

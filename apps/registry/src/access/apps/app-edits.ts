@@ -9,6 +9,7 @@ import type { admin } from '@xylem/wire/admin';
 import type * as z from 'zod';
 import { findRule, normalizeSubject, setList } from '../policy/rule-edits.ts';
 import { findAppKey } from '../policy/app-key.ts';
+import { editRoutes, isRouteOption } from './route-edits.ts';
 import { describeOffering } from './upstream-problem.ts';
 
 /** Throws a RegistryRequestError if the request is invalid. */
@@ -18,7 +19,7 @@ export function putApp(
 ): YamlText {
   const key = findAppKey(policy, host) ?? host;
   const path = ['apps', key];
-  const unknown = options.find(({ name }) => !APP_KEYS.includes(name));
+  const unknown = options.find((option) => !APP_KEYS.includes(option.name) && !isRouteOption(option));
   if (unknown !== undefined)
     throw new RegistryRequestError(
       'invalid',
@@ -26,7 +27,15 @@ export function putApp(
     );
   const before = policy.get(path) ?? upstream;
   const entry = new Map(Object.entries(typeof before === 'string' ? { upstream: before } : before));
-  const changed = new Map(options.map(({ name, values }) => [name, values.length > 1 ? values : values[0]]));
+  const { routes = [], others = [] } = Object.groupBy(options, (option) =>
+    isRouteOption(option) ? 'routes' : 'others',
+  );
+  const changed = new Map<string, unknown>(
+    others.map(({ name, values }) => [name, values.length > 1 ? values : values[0]]),
+  );
+  for (const { values } of routes) assertNotAddress(host, values[0] ?? '');
+  if (routes.length > 0)
+    changed.set('routes', editRoutes(host, (changed.has('routes') ? changed : entry).get('routes'), routes));
   if (upstream !== '') changed.set('upstream', upstream);
   const wanted = Object.fromEntries<unknown>(
     [...new Map<string, unknown>([...entry, ...changed])].filter(([, value]) => value !== undefined),
@@ -43,6 +52,7 @@ export function putApp(
       ? policy.set(['apps'], { [key]: value })
       : policy.merge(path, value);
   for (const name of changed.keys()) if (!(name in wanted)) edited = edited.delete(name, path);
+  if (changed.get('routes') !== undefined) edited = edited.set([...path, 'routes'], wanted['routes']);
 
   const [portRule, appRule] = nameRules(host);
   const [withPort, withApp] = [listSubjects(edited, portRule), listSubjects(edited, appRule)];

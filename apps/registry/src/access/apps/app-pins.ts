@@ -1,8 +1,9 @@
 import { RegistryRequestError } from '@xylem/operations/errors';
 import * as z from 'zod';
-import { formatTarget } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { AUTHORITY_PREFIX } from '@xylem/pki';
+import { formatTarget } from '@xylem/base';
+import { listUpstreams } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
@@ -75,7 +76,8 @@ export class AppPinStore {
 
   #trustsOnFirstUse(host: string, target: string): boolean {
     const app = this.#deps.activePolicy.rules.policy.apps?.get(host);
-    return app?.options?.trust?.kind === 'first-use' && formatTarget(app) === target;
+    const upstreams = app === undefined ? [] : listUpstreams(app);
+    return upstreams.some((each) => each.options?.trust?.kind === 'first-use' && formatTarget(each) === target);
   }
 
   #isObsolete({ host, target, policyVersion }: PinRecord): boolean {

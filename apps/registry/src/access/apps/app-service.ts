@@ -11,6 +11,7 @@ import {
   listClosedUpstreams,
   listExposedApps,
   describeLosses,
+  listUpstreams,
 } from '@xylem/policy';
 import type { ExposedApp, WebApp } from '@xylem/policy';
 import { diffAccess } from '@xylem/policy/review';
@@ -42,7 +43,7 @@ import type { ActivePolicy } from '../policy/active-policy.ts';
 import type { PublicationService } from '../publications/publications.ts';
 import { assertStaysClosed } from '../policy/opened-ports.ts';
 import { editPolicyText } from '../policy/policy-editor.ts';
-import { findUpstreamProblem } from './upstream-problem.ts';
+import { findAppProblem } from './upstream-problem.ts';
 import type { ReportingAgent } from './upstream-problem.ts';
 import type { OpenIdClients } from '../openid/clients.ts';
 
@@ -81,7 +82,7 @@ export class AppService {
   list(request: admin.ListAppsRequest): admin.ListAppsResponse {
     const all = [...(this.#deps.activePolicy.rules.policy.apps ?? [])].sort(([a], [b]) => (a < b ? -1 : 1));
     const { records, nextPageToken } = selectPage(all, ([host]) => host, request);
-    const agents = this.#listAgents(records.map(([, { leaf }]) => leaf));
+    const agents = this.#listAgents(records.map(([, app]) => app));
     const old = findOldAppAgents(this.#deps.store.mirror, this.#deps.activePolicy.rules.policy);
     const headers = indexIdentityHeaders(this.#deps.activePolicy.rules.policy.apps);
     const apps = records.map(([host, app]) => ({
@@ -99,7 +100,9 @@ export class AppService {
     if (app === undefined) throw missingAppError(host);
     const { leaf, node, port } = app;
     const names = activePolicy.users.flatMap(({ name, disabled }) => (disabled ? [] : name));
-    const portUsers = names.filter((user) => activePolicy.decisions.decide({ user, leaf, node, port }).allowed);
+    const portUsers = names.filter((user) =>
+      listUpstreams(app).some((upstream) => activePolicy.decisions.decide({ ...upstream, user }).allowed),
+    );
     const allowed = names
       .map((user) => ({ user, ...activePolicy.decisions.decide({ user, leaf, node, port, app: host }) }))
       .filter((decision) => decision.allowed);
@@ -108,7 +111,7 @@ export class AppService {
     );
     const old = findOldAppAgents(this.#deps.store.mirror, activePolicy.rules.policy);
     const latestFailure = await this.#deps.openIdClients.describeFailure(host);
-    const { openidClient, ...general } = this.#describe(host, app, this.#listAgents([leaf]), old.get(host), users);
+    const { openidClient, ...general } = this.#describe(host, app, this.#listAgents([app]), old.get(host), users);
     const described = {
       ...general,
       openidClient: openidClient && { ...openidClient, latestFailure },
@@ -243,7 +246,7 @@ export class AppService {
     await publications.removeObsoleteAppKeys();
     await activePolicy.catchUp();
     // `revokedKeys` replaces the warnings about them.
-    const losses = describeLosses([undefined, readApps(edited.text)], shared);
+    const losses = describeLosses([readApps(before), readApps(edited.text)], shared);
     return {
       ...edited,
       before,
@@ -252,9 +255,9 @@ export class AppService {
     };
   }
 
-  #listAgents(sites: readonly string[]): readonly ReportingAgent[] {
+  #listAgents(apps: readonly WebApp[]): readonly ReportingAgent[] {
     const { mirror } = this.#deps.store;
-    return [...new Set(sites)]
+    return [...new Set(apps.flatMap(listUpstreams).map(({ leaf }) => leaf))]
       .flatMap((leaf) => mirror.range(`${IDENTITIES_PREFIX}leaf/${leaf}/`))
       .flatMap(({ value }) => decodeIdentity(value) ?? [])
       .filter(({ revoked }) => revoked === undefined)
@@ -285,7 +288,7 @@ export class AppService {
           return { name, user, createdAt, expiresAt: formatExpiry(expiresAtMs), pathPrefix, isValid, sources, ...kind };
         }),
       ),
-      ...findUpstreamProblem(app, agents),
+      ...findAppProblem(app, agents),
       rulesProblem,
       openidClient: openIdClients.describe(host, users),
       ...describeCertificate(host, this.#deps),

@@ -1,5 +1,6 @@
 import { formatPort, isNetworkHost, explain, formatExplanation, suggest } from '@xylem/base';
 import type { Target, Remedy } from '@xylem/base';
+import type { WebApp } from '@xylem/policy';
 import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
 import type { admin } from '@xylem/wire/admin';
@@ -12,6 +13,18 @@ export interface ReportingAgent extends access.KnownAgent {
 type UpstreamProblem = Pick<admin.App, 'upstreamProblem' | 'upstreamExplanation' | 'isDown'>;
 
 const NONE: UpstreamProblem = { upstreamProblem: '' };
+
+/** Returns the first problem of the app's own upstream and of its routes. A fault of the app comes before an offline site. */
+export function findAppProblem(app: WebApp, agents: readonly ReportingAgent[]): UpstreamProblem {
+  const ofRoutes = (app.options?.routes ?? []).flatMap((route) => {
+    const { upstreamProblem, isDown } = findUpstreamProblem(route, agents);
+    return upstreamProblem === '' ? [] : { upstreamProblem: `route ${route.path}: ${upstreamProblem}`, isDown };
+  });
+  const problems = [findUpstreamProblem(app, agents), ...ofRoutes].filter(
+    ({ upstreamProblem }) => upstreamProblem !== '',
+  );
+  return problems.find(({ isDown }) => isDown === true) ?? problems[0] ?? NONE;
+}
 
 /** Explains why an app's upstream cannot be reached, from what the agents have reported. */
 export function findUpstreamProblem({ leaf, node, port }: Target, agents: readonly ReportingAgent[]): UpstreamProblem {

@@ -5,7 +5,7 @@ import { formatAccessChange, formatTarget, truncate } from '@xylem/base';
 import { BoundedMap } from '@xylem/base/bounded-map';
 import { lineDiff } from '@xylem/base/line-diff';
 import { POLICY_KEY, USERS_PREFIX } from '@xylem/pki';
-import { readPolicy, redactPolicyText } from '@xylem/policy';
+import { readPolicy, redactPolicyText, formatRoutes } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import type { SiteLabels } from '@xylem/policy/labels';
 import { diffAccess } from '@xylem/policy/review';
@@ -126,6 +126,9 @@ function* listAppChanges([before, after]: Pair<Policy>): Generator<string> {
     const old = before.apps?.get(host);
     if (old === undefined) yield `app ${host} is added, for ${formatTarget(app)}`;
     else if (formatTarget(old) !== formatTarget(app)) yield `app ${host} now leads to ${formatTarget(app)}`;
+    const routes = formatRoutes(app);
+    if (routes !== formatRoutes(old))
+      yield `app ${host} ${routes === '' ? 'no longer has routes' : `now routes ${routes}`}`;
   }
   for (const host of before.apps?.keys() ?? []) if (after.apps?.has(host) !== true) yield `app ${host} is removed`;
 }

@@ -5,7 +5,14 @@
 import { matchesNetworkPattern, parseAddressLabel, isNetworkHost, listFirst, SUPPORT_WINDOW } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { identityKey, inventoryKey, decodeIdentity } from '@xylem/pki';
-import { HostIndex, KUBERNETES_NODE, slicePolicyForLeaf, resolveAppKey, toAppHost } from '@xylem/policy';
+import {
+  HostIndex,
+  KUBERNETES_NODE,
+  slicePolicyForLeaf,
+  resolveAppKey,
+  toAppHost,
+  listAllUpstreams,
+} from '@xylem/policy';
 import type { AgentOffer, Policy, ReportedPorts, SiteFacts } from '@xylem/policy';
 import * as z from 'zod';
 import { addressReportSchema } from '../../machines/inventory/address-reports.ts';
@@ -87,7 +94,7 @@ function listOnlyOldAgents(entries: ReturnType<typeof listEntries>, node: string
 export function findOldAppAgents(mirror: StoreMirror, { apps }: Policy): ReadonlyMap<string, string> {
   const warnings = new Map<string, string>();
   const sites = new Map<string, ReturnType<typeof listEntries>>();
-  for (const [host, { leaf, node }] of apps ?? []) {
+  for (const [host, { leaf, node }] of listAllUpstreams(apps)) {
     const old = listOnlyOldAgents(
       sites.getOrInsertComputed(leaf, () => listJoinedEntries(mirror, leaf)),
       node,

@@ -1,7 +1,15 @@
 /** Keeps a policy change from opening the port of an exclusive app by accident. */
 import { formatTarget, listFirst, suggest, quoteShellWord } from '@xylem/base';
+import type { Target } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import { evaluatePolicy, listClosedUpstreams, listExposedApps, readPolicy } from '@xylem/policy';
+import {
+  evaluatePolicy,
+  listClosedUpstreams,
+  listExposedApps,
+  readPolicy,
+  findUpstream,
+  listUpstreams,
+} from '@xylem/policy';
 import type { AppsChange } from '@xylem/policy';
 import { YamlText } from '@xylem/service/yaml-text';
 import type { StoreMirror } from '../../store/mirror.ts';
@@ -38,15 +46,24 @@ export function reviewOpenedPorts(change: AppsChange, yaml: string): Record<'pro
  * is no administrator. The server behind it may still trust `Xylem-User`.
  */
 export function assertStaysClosed(activePolicy: ActivePolicy, mirror: StoreMirror, host: string, edited: string): void {
-  const before = activePolicy.rules.policy;
-  const app = before.apps?.get(host);
-  if (app?.options?.exclusive !== 'true' || findReportedPorts(mirror, app)?.ports.includes(app.port) === false) return;
+  const app = activePolicy.rules.policy.apps?.get(host);
+  if (app?.options?.exclusive !== 'true') return;
+  for (const upstream of listUpstreams(app)) assertPortStaysClosed(activePolicy, mirror, { ...upstream, host }, edited);
+}
+
+function assertPortStaysClosed(
+  activePolicy: ActivePolicy,
+  mirror: StoreMirror,
+  app: Target & { readonly host: string },
+  edited: string,
+): void {
+  const [before, { host }] = [activePolicy.rules.policy, app];
+  if (findReportedPorts(mirror, app)?.ports.includes(app.port) === false) return;
   const read = readPolicy(edited);
   if (!read.ok) return;
   const [policy, upstream] = [{ ...read.policy, siteLabels: before.siteLabels }, formatTarget(app)];
   const after = policy.apps?.get(host);
-  if ((after !== undefined && formatTarget(after) === upstream) || listClosedUpstreams(policy.apps).has(upstream))
-    return;
+  if (findUpstream(after, upstream) !== undefined || listClosedUpstreams(policy.apps).has(upstream)) return;
   const { leaf, node, port } = app;
   const own = { node, port, isListedNode: activePolicy.decisions.isNode(app) };
   const names = [own, ...findSiteFacts(mirror, app).hosts.listAliases(own, port)];

@@ -117,7 +117,12 @@ export const POLICY_OPERATIONS: readonly Operation<PolicyServices>[] = [
         port: decision.database?.port ?? request.port,
       });
       const answer = { ...decision, app, unknownTarget };
-      return answer.allowed ? { ...answer, reason: answer.reason + explainRestriction(store.mirror, request) } : answer;
+      if (!answer.allowed) return answer;
+      const routes = (policy.apps?.get(app ?? '')?.options?.routes ?? []).map((route) => {
+        const { allowed, reason } = checkPolicy(activePolicy, { ...request, ...route });
+        return `; the route ${route.path} is ${allowed ? 'allowed' : 'denied'}: ${reason}`;
+      });
+      return { ...answer, reason: answer.reason + explainRestriction(store.mirror, request) + routes.join('') };
     },
   }),
 ];

@@ -39,6 +39,7 @@ import {
 import type { PolicyRecord, PolicyVersion } from '../../store/records/policy-record.ts';
 import { decodeUser, getUserGroups, toPolicyUser } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
+import { holdsObsoleteKeys } from '../publications/app-keys.ts';
 import { describeFallbacks, findHostConflict, listPublications, readApps } from './host-names.ts';
 import type { HostNameDeps } from './host-names.ts';
 import { findOldAppAgents } from './listed-nodes.ts';
@@ -80,13 +81,11 @@ function listRevivedKeys(
   const stored = readPolicy(storedYaml ?? '');
   // A policy that this release cannot read may well have the apps.
   if (!stored.ok) return [];
-  const opens = ({ apps }: Pick<Policy, 'apps'>, keys: Target & { readonly at: string }): boolean => {
-    const app = apps?.get(findSharedAppHost(keys.at) ?? '');
-    return app !== undefined && formatTarget(app) === formatTarget(keys);
-  };
   return users.flatMap(({ name: user, published, disabled }) =>
     published.flatMap((each) =>
-      !disabled && opens(next, each) && !opens(stored.policy, each) ? { user, at: each.at } : [],
+      !disabled && !holdsObsoleteKeys(next, each) && holdsObsoleteKeys(stored.policy, each)
+        ? { user, at: each.at }
+        : [],
     ),
   );
 }

@@ -3,6 +3,7 @@ import type { Operation } from '@xylem/operations/operation';
 import { AdminService } from '@xylem/wire/admin';
 import type { AccessServices } from '../services.ts';
 import { formatTarget, parseTargetOrApp, quoteShellWord, explain, formatExplanation, suggest } from '@xylem/base';
+import { formatRoutes } from '@xylem/policy';
 import { findMeantApp } from '../policy/listed-nodes.ts';
 
 type Services = Pick<AccessServices, 'accessReports' | 'activePolicy' | 'store'>;
@@ -23,8 +24,9 @@ export const GET_ACCESS_REPORT: Operation<Services> = operation(AdminService.get
     const isOtherApp = (name = ''): boolean => name !== host && policy.apps?.has(name) === true;
     if (app === undefined) return accessReports.getPage(request);
     const { summary, ...page } = await accessReports.getPage({ ...request, target: formatTarget(app) });
+    const routes = formatRoutes(app);
     const explanation = explain(
-      `this report covers ${formatTarget(app)}, which is the app's upstream today`,
+      `this report covers ${formatTarget(app)}, which is the app's upstream today${routes && `; each of its routes (${routes}) is reported under its own upstream`}`,
       'a row for that port does not show app rules that deny',
       suggest('check-access', `USER ${quoteShellWord(request.target)}`, 'to test one user,'),
     );

@@ -12,6 +12,8 @@ import {
   describeLosses,
   displacesPublication,
   findBlankPolicyProblem,
+  findUpstream,
+  listUpstreams,
 } from '@xylem/policy';
 import type { Policy, RequestHeader } from '@xylem/policy';
 import {
@@ -126,7 +128,10 @@ export class PolicyReplay {
     const mayHide = (header: RequestHeader): boolean => {
       const [before, after] = [saved?.get(header.host), outcome.policy.apps?.get(header.host)];
       if (latest?.verified !== undefined && hasText(latest, yaml)) return latest.verified.hides(header);
-      return before !== undefined && after !== undefined && formatTarget(before) === formatTarget(after);
+      return (
+        after !== undefined &&
+        listUpstreams(after).every((each) => findUpstream(before, formatTarget(each)) !== undefined)
+      );
     };
     return { yaml: this.#fillHeaders(yaml, mayHide), source: `replaced by ${path}` };
   }

@@ -1,6 +1,7 @@
 /** Chooses the names that devices receive. A device never receives a name that is in use or reserved. */
 import { isName } from '@xylem/base';
 import { IDENTITIES_PREFIX, TOKENS_PREFIX, decodeIdentity, decodeToken, identityKey } from '@xylem/pki';
+import { listUpstreams } from '@xylem/policy';
 import type { ActivePolicy } from '../../access/policy/active-policy.ts';
 import { labelsKey } from '../../store/records/label-record.ts';
 import { StoreDownError } from '../../store/registry-store.ts';
@@ -77,7 +78,9 @@ export class FleetNameChecker {
     const { policy, published } = this.#policy.rules;
     return (
       policy.rules.some(({ leaves }) => leaves.includes(leaf)) ||
-      [...(policy.apps?.values() ?? []), ...published.values()].some((target) => target.leaf === leaf) ||
+      [...(policy.apps?.values() ?? []), ...published.values()]
+        .flatMap(listUpstreams)
+        .some((target) => target.leaf === leaf) ||
       this.#readNamed(TOKENS_PREFIX, (text) => decodeToken(text)?.leaf).has(leaf) ||
       this.#readNamed(PROXIES_PREFIX, (text) => findServedSite(decodeIdentity(text))).has(leaf) ||
       this.#readNamed(FLEET_TOKENS_PREFIX, (text) => decodeFleetToken(text)?.leaf).has(leaf) ||

@@ -6,15 +6,13 @@ import type { Target } from '@xylem/base';
 import { availableMemoryBytes } from '@xylem/connection';
 import { HttpForwarder, Http2Exchange } from '@xylem/http-proxy';
 import type { HttpExchange, UpstreamRoute } from '@xylem/http-proxy';
-import { isShareSite, isWildcard } from '@xylem/policy';
+import { isShareSite, isWildcard, listUpstreams } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
-import { checkSecondFactor } from '@xylem/proxy/auth/mfa-check';
 import type { UserPrincipal } from '@xylem/proxy/auth/principal';
 import type { DialAuthorizer, PublishedDial } from '@xylem/proxy/auth/authorizer';
 import type { AuthorizedPublishedDial, TokenSessions } from '../../auth/token-sessions.ts';
 import { HttpStatusError, SecondFactorRequiredError } from '@xylem/proxy/http/http-error';
 import { extractHost, isLoopback } from '@xylem/proxy/net/clients';
-import { findSecondFactorDenial } from '@xylem/proxy/routing/grants';
 import { needsSecondFactor } from '@xylem/proxy/routing/in-process';
 import type { AuditLog } from '@xylem/audit';
 import type { RouterDialRequest } from '@xylem/proxy/routing/types';
@@ -62,6 +60,8 @@ import type { AppSignInDeps } from './sign-in.ts';
 import { acceptsCertificates } from '../../published/keys.ts';
 import { chooseAuthMethod, findPublicEntry, hasCredentials } from './auth-method.ts';
 import type { AppRequest, ClientConnection } from './types.ts';
+import { assertOpensApp, checkSecondFactors } from './route-access.ts';
+import { selectRoute } from './select-route.ts';
 import { dialUpstream } from './upstream-dial.ts';
 import { upstreamTlsFor } from './upstream-tls.ts';
 import type { UpstreamTlsDeps } from './upstream-tls.ts';
@@ -75,7 +75,7 @@ export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
   readonly sessions: Pick<TokenSessions, 'enter' | 'visit'>;
   readonly authorizer: Pick<
     DialAuthorizer,
-    'served' | 'mayDial' | 'mfaRequirement' | 'hasMfaRule' | 'epoch' | 'cutsOpenConnections' | 'version'
+    'served' | 'mayDial' | 'refusal' | 'mfaRequirement' | 'hasMfaRule' | 'epoch' | 'cutsOpenConnections' | 'version'
   >;
   readonly audit: Pick<AuditLog, 'record'>;
   readonly requestLog: Pick<RequestLogSender, 'add'>;
@@ -150,7 +150,9 @@ export class WebAppProxy {
     if (found !== undefined && isWildcard(found.key) && this.#isServerAddress(name)) return false;
     const target = found?.app ?? this.#publishedAt(name);
     if (target === undefined) return this.#isVacantShare(name);
-    return name !== normalizeHost(browsers.page) && isServedHere?.(target) !== false;
+    return (
+      name !== normalizeHost(browsers.page) && listUpstreams(target).every((each) => isServedHere?.(each) !== false)
+    );
   }
 
   /** Reports whether a host name is reserved for a share that is not running. The web UI must not answer there. */
@@ -196,9 +198,10 @@ export class WebAppProxy {
   #protocolSettings(host: string): ProtocolSettings {
     const { authorizer } = this.#deps;
     const found = authorizer.served.findApp(host);
+    const upstreams = found === undefined ? [] : listUpstreams(found.app);
     return {
       ...readHttp2Setting(authorizer.served.http2, found?.key ?? host),
-      upstream: found?.app.options?.protocol,
+      upstream: upstreams.some(({ options }) => options?.protocol === 'http2') ? 'http2' : undefined,
       bindsConnections: this.#connectionBound.get(host) === true,
     };
   }
@@ -233,7 +236,8 @@ export class WebAppProxy {
       const isEmbedded = app.options?.embedOrigins?.some((origin) => new URL(origin).hostname === host) === true;
       const dial = { ...app, user, app: name };
       const isOtherHost = name !== host && !isWildcard(name);
-      return isEmbedded && isOtherHost && authorizer.mayDial(dial) && !authorizer.hasMfaRule(dial) ? name : [];
+      const needsFactor = (upstream: Target): boolean => authorizer.hasMfaRule({ ...dial, ...upstream });
+      return isEmbedded && isOtherHost && authorizer.mayDial(dial) && !listUpstreams(app).some(needsFactor) ? name : [];
     });
   }
 
@@ -242,13 +246,7 @@ export class WebAppProxy {
     const { browsers, authorizer } = this.#deps;
     const [found, { seal }] = [authorizer.served.findApp(host), browsers];
     if (seal === undefined || found === undefined) throw new HttpStatusError(404, 'There is no such app.');
-    const { app, key } = found;
-    const question = { target: app, app: key, principal, path: 'web-app', isRecorded: false } as const;
-    const denial =
-      (await checkSecondFactor(authorizer, principal, app, key)) ??
-      (authorizer.hasMfaRule({ ...app, user: principal.user, app: key })
-        ? await findSecondFactorDenial(this.#deps.dials, question)
-        : undefined);
+    const denial = await checkSecondFactors(this.#deps, found, principal);
     if (denial !== undefined) throw new SecondFactorRequiredError(denial);
     return seal.encrypt(`${Date.now()} ${principal.token}`, `pass ${host}`);
   }
@@ -342,7 +340,16 @@ export class WebAppProxy {
     const certificate = isForOtherHost ? undefined : connection.certificate;
     const verifiedAddress = connection.isAddressHidden === true ? undefined : clientAddress;
     const client = { source, clientAddress, verifiedAddress, certificate };
-    const request = { exchange, path, app, publications, host, key, scheme, ...client } as const;
+    const request = {
+      exchange,
+      path,
+      app: selectRoute(app, path),
+      publications,
+      host,
+      key,
+      scheme,
+      ...client,
+    } as const;
     const authMethod = chooseAuthMethod(request);
     // The client was not asked for this host's certificate. A load balancer would not present one on any connection.
     const isReused = isForOtherHost && exchange instanceof Http2Exchange && !('x-forwarded-for' in exchange.headers);
@@ -407,15 +414,16 @@ export class WebAppProxy {
       );
     };
     const { published, key } = admit(request.publications);
+    const visited = { ...published, leaf: request.app.leaf, node: request.app.node, port: request.app.port };
     const authorizeDial: AppClient['authorizeDial'] = async () => {
-      const dial = await this.#deps.sessions.visit(published).catch(() => undefined);
+      const dial = await this.#deps.sessions.visit(visited).catch(() => undefined);
       // Check again: the host may have been removed, or its keys changed, while waiting for the registry.
       const current = this.#deps.authorizer.served.published.get(published.at);
       if (dial === undefined || current === undefined || current.passthrough === true)
         throw new HttpStatusError(503, 'This app is temporarily unavailable. Try again soon.');
       return { ...dial, key: admit([current]).key };
     };
-    const grant = this.#grants.find(`${published.at} ${clientAddress}`, published);
+    const grant = this.#grants.find(`${published.at} ${formatTarget(visited)} ${clientAddress}`, visited);
     return { user: '', assertion: '', id: `${clientAddress} ${key?.hash ?? ''}`, grant, authorizeDial };
   }
 
@@ -424,6 +432,7 @@ export class WebAppProxy {
     if (authMethod !== 'sign-in') return this.#identifyVisitor(request);
     const session = await authenticateAppRequest(request, this.#deps);
     const { user, login, tokenRoot, assertion, signedInUntilMs, ask, reauthorize } = session;
+    assertOpensApp(this.#deps, request, user);
     // Rules with `mfa` do not close open connections, so none lasts longer than an ordinary login.
     const notAfterMs = Math.min(
       signedInUntilMs ?? session.notAfterMs,
@@ -433,7 +442,7 @@ export class WebAppProxy {
     const authorizeDial = (): Promise<AuthorizedPublishedDial> =>
       Promise.resolve({ ...target, user, login, tokenRoot, userRequest: ask(target), reauthorize });
     const id = `${user} ${login}`;
-    const grant = this.#grants.find(`${key} ${id}`, { ...target, user, app: key });
+    const grant = this.#grants.find(`${key} ${formatTarget(target)} ${id}`, { ...target, user, app: key });
     const denial = await grant?.findSecondFactorDenial({ ...target, app: key }, session);
     if (denial !== undefined) throw secondFactorRequired(request, this.#deps, denial);
     return { user, assertion, id, owner: session.owner, notAfterMs, grant, authorizeDial };
@@ -445,7 +454,7 @@ export class WebAppProxy {
     const owners = this.#findCookieOwners(request, client);
     return {
       poolKey: `${host} ${key} ${this.#digest(app)} ${client.id} ${client.grant?.id ?? ''}`,
-      serverKey: host,
+      serverKey: `${host} ${formatTarget(app)}`,
       dial: async (expectedDials) => {
         const path = request.authMethod === 'sign-in' ? 'web-app' : 'published-host';
         const spareLanes = isNavigation(exchange) ? LANES_FOR_PAGE : expectedDials;

@@ -18,6 +18,7 @@ export interface AppRequest {
   readonly exchange: HttpExchange;
   /** The request target in origin form, such as `/path?query`, or `*`. */
   readonly path: string;
+  /** The app, with the upstream of the route that the path selects. */
   readonly app: WebApp;
   /** How this request is authenticated. An app that has keys accepts either a key or a sign-in. */
   readonly authMethod: 'public' | 'key' | 'sign-in';

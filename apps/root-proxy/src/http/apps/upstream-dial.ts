@@ -2,6 +2,7 @@ import type { Duplex } from 'node:stream';
 import { MAX_EARLY_DATA_BYTES, createDuplexPair } from '@xylem/connection';
 import { ForwardingError, UpstreamDialError } from '@xylem/http-proxy';
 import type { UpstreamTransport } from '@xylem/http-proxy';
+import { removeRouteAliases } from '@xylem/policy';
 import { NotConnectedError, carryOnPair } from '@xylem/proxy/routing/in-process';
 import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 import type { carry } from '@xylem/wire';
@@ -45,7 +46,7 @@ export function dialUpstream(
   for (const end of [near, stream]) end.on('error', () => undefined);
   void dials.dial({ ...order, earlyData, hops: 0, timeoutMs: 0 }).answer.then((answer) => {
     if (answer.outcome !== 'connected') {
-      const cause = new NotConnectedError(answer.outcome, answer.detail, answer.reason);
+      const cause = new NotConnectedError(answer.outcome, removeRouteAliases(answer.detail), answer.reason);
       const error = new UpstreamDialError(cause, answer.outcome === 'refused' || answer.outcome === 'timed-out');
       stream.destroy(error);
       return reject(error);

@@ -1,5 +1,5 @@
 /** The operations with which the web UI names, lists and opens apps, and signs out of them. */
-import { toSampleHost } from '@xylem/policy';
+import { toSampleHost, listUpstreams } from '@xylem/policy';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { HttpStatusError, SecondFactorRequiredError } from '@xylem/proxy/http/http-error';
 import { readJsonBody, sendJsonResponse } from '@xylem/proxy/http/respond';
@@ -53,12 +53,12 @@ function nameApp({ request, response }: WebCall, { apps, authorizer }: AppServic
 
 async function listTiles({ response, principal }: UserWebCall, { apps, overview }: AppServices): Promise<void> {
   const allowed = apps.listAllowed(principal.user);
-  const [first = '', ...others] = new Set(allowed.map(([, { leaf }]) => leaf));
+  const [first = '', ...others] = new Set(allowed.flatMap(([, app]) => listUpstreams(app)).map(({ leaf }) => leaf));
   const isOnline = first === '' ? undefined : await overview.appStates(others.length === 0 ? first : '');
   const tiles = allowed.map(([host, app]) => ({
     host,
     title: app.title ?? deriveTitle(host),
-    isOnline: isOnline?.(app),
+    isOnline: listUpstreams(app).some((upstream) => isOnline?.(upstream) === false) ? false : isOnline?.(app),
   }));
   sendJsonResponse(response, { tiles });
 }
