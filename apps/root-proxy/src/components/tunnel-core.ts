@@ -57,7 +57,8 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
     { runner, lanePool, leaves, recorder, tracing: telemetry.tracing, link, revoked, shares: authorizer.served.shares },
   );
   const findOffline = tunnelServer.inventory.findOffline.bind(tunnelServer.inventory);
-  const routes = { tunnels: leaves, runner, peers, lanePool, findOffline };
+  const isStarting = (leaf: string): boolean => authorizer.served.shares.isStarting(leaf);
+  const routes = { tunnels: leaves, runner, peers, lanePool, findOffline, isStarting };
   const dials = makeRouter(context, link, { authorizer, sessions, onTraffic, ...routes });
   authorizer.findIsCluster = (leaf) => tunnelServer.findIsCluster(leaf);
   authorizer.findIsDatabase = (leaf, node) => tunnelServer.findIsDatabase(leaf, node);

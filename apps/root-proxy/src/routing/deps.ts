@@ -17,6 +17,8 @@ export interface DialRouterDeps {
   readonly peers: PeerPool;
   readonly lanePool: AgentLanePool;
   readonly findOffline?: AgentInventory['findOffline'];
+  /** Whether a site is that of a share that has just started, so that its agent is still connecting. */
+  readonly isStarting?: (leaf: string) => boolean;
   /** Receives the payload bytes that have passed through a tunnel since the last call. */
   readonly onTraffic?: (tunnel: Tunnel, upBytes: number, downBytes: number) => void;
 }

@@ -82,7 +82,11 @@ for (const [name, { kinds, holders, selected = [], resume, timeoutMs = 600_000 }
 
 const DEPARTED = { hello: { leaf: 'berlin', nodes: [{ name: 'web', ports: [80] }] } };
 
-for (const [name, { ageMs = 60_000, leftMs, goneMs, node = 'web', absent, isKnown = true, answer, resume }, waits] of [
+for (const [
+  name,
+  { ageMs = 60_000, leftMs, goneMs, node = 'web', absent, isKnown = true, answer, resume, isStarting },
+  waits,
+] of [
   ['an agent that has just left', { leftMs: 4_999 }, true],
   ['an agent that left a while ago', { leftMs: 5_000 }, false],
   ['a node that the agent did not offer', { leftMs: 0, node: 'db' }, false],
@@ -91,6 +95,7 @@ for (const [name, { ageMs = 60_000, leftMs, goneMs, node = 'web', absent, isKnow
   ['a node that was withdrawn a while ago', { goneMs: 5_000 }, false],
   ['a missing port of a node that has stayed', { goneMs: 0, node: 'db' }, false],
   ['an agent that has just left a peer', { answer: { isExpected: true } }, true],
+  ['a share that has just started', { isKnown: false, isStarting: true }, true],
   ['a site that no peer expects', { answer: {} }, false],
   ['an agent that was connected before the start', { ageMs: 0, isKnown: false, absent: { hasLeft: false } }, true],
   ['an agent that left before the start', { ageMs: 0, absent: { hasLeft: true } }, false],
@@ -112,6 +117,7 @@ for (const [name, { ageMs = 60_000, leftMs, goneMs, node = 'web', absent, isKnow
       runner: { link: { view: () => undefined } },
       peers: { get: () => peer, names: () => ['p0'] },
       findOffline: async () => absent,
+      isStarting: () => isStarting,
     };
     const finder = new RouteFinder('self', deps, {});
     clockMs = ageMs;

@@ -120,7 +120,7 @@ export class RouteFinder {
 
   /** Whether a target without a route may be about to get one, because it, its agent or a root proxy is restarting. */
   async #isAgentExpected(request: PendingDial['request'], result: AttemptResult, searchedAt: number): Promise<boolean> {
-    if (this.#deps.authorizer.served.shares.isStarting(request.leaf)) return true;
+    if (this.#deps.isStarting?.(request.leaf) === true) return true;
     if (this.#hasJustLeft(request) || this.#locator.isExpected(request, searchedAt)) return true;
     if (this.#locator.areAgentsMoving && this.#mayBeOffline(request.leaf, result)) return true;
     if (now() - this.#startedAt >= RECONNECT_MS) return false;

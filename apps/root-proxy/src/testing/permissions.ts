@@ -47,6 +47,7 @@ export const CERTIFICATES: Readonly<Record<string, Identity>> = {
   user: { kind: 'user', user: 'alice' },
   auditor: { kind: 'user', user: 'bob' },
   admin: { kind: 'user', user: 'ada' },
+  share: { kind: 'share', user: 'ada', leaf: 'xylem-share-x', agent: 'share' },
   local: { kind: 'user', user: 'admin@r1' },
 };
 
@@ -141,7 +142,7 @@ export class PermissionBench {
   async channel(identity: Identity, port: 'public' | 'peer'): Promise<GrpcChannel> {
     const key = JSON.stringify([identity, port]);
     const known = this.#channels.get(key);
-    if (known !== undefined && identity.kind !== 'agent') return known;
+    if (known !== undefined && !('leaf' in identity)) return known;
     const tls = await this.#world.credentials.source(identity);
     const address = `127.0.0.1:${this.#proxy.ports[port]}`;
     const channel = new GrpcChannel({ address, tls, serverName: DOMAIN, timeoutMs: WAIT_MS });

@@ -47,3 +47,10 @@ test('forgets the agent that was seen least recently once it knows 20,000', () =
   const versions = ['leaf-0', 'leaf-1', 'leaf-2', 'new'].map((leaf) => history.read(leaf, 'a1').software);
   assert.deepEqual(versions, ['1.0.0', '', '1.0.0', '1.0.0']);
 });
+
+test('a share has no history', () => {
+  const history = new MachineHistory(() => START_MS);
+  history.observe(tunnelOf('xylem-share-x', 10));
+  history.addTraffic(tunnelOf('xylem-share-x'), 1, 2);
+  assert.deepEqual(history.read('xylem-share-x', 'a1'), history.read('unknown', 'a1'));
+});

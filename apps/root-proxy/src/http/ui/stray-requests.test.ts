@@ -38,8 +38,14 @@ test('any host name may belong to an app, unless it is known to be the web UI', 
     [1, 'xylem.example', 'lb.example', undefined],
     [1, 'xylem.example', 'dav.example', 'unknown'],
     [1, 'xylem.example', 'old.example', 'removed'],
+    [1, 'xylem.example', 'idle.share.example', undefined],
   ]) {
-    const served = { apps: new Map(), published: new Map(), hadApp: (name) => name === 'old.example' };
+    const served = {
+      findApp: () => undefined,
+      isVacantShare: (name) => name.endsWith('.share.example'),
+      published: new Map(),
+      hadApp: (name) => name === 'old.example',
+    };
     const listServerAddresses = () => ['lb.example:7200'];
     const proxy = new WebAppProxy({ listServerAddresses, browsers: { page }, authorizer: { version, served } });
     assert.equal(proxy.classifyStrayHost(host), expected, host);
