@@ -52,7 +52,9 @@ export function putApp(
       ? policy.set(['apps'], { [key]: value })
       : policy.merge(path, value);
   for (const name of changed.keys()) if (!(name in wanted)) edited = edited.delete(name, path);
-  if (changed.get('routes') !== undefined) edited = edited.set([...path, 'routes'], wanted['routes']);
+  for (const route of Object.keys(edited.get([...path, 'routes']) ?? {}))
+    if (app.options?.routes?.some((each) => each.path === route) !== true)
+      edited = edited.delete(route, [...path, 'routes']);
 
   const [portRule, appRule] = nameRules(host);
   const [withPort, withApp] = [listSubjects(edited, portRule), listSubjects(edited, appRule)];
