@@ -112,7 +112,7 @@ export function createAgent(
   tls: AgentCredentials,
 ): AgentComponents {
   const { telemetry, audit, proxy, transport } = services;
-  const { leaf, agent, domain, root } = config;
+  const [{ leaf, agent, domain, root }, { resolve, shareHost }] = [config, overrides];
   if (!isLeafId(leaf) || !isAgentId(agent)) throw new Error('assertion failed: configuration was not validated');
   setMemoryLimit(config.memoryLimitMb);
   const trust = (): string => retirement.services.own().ca;
@@ -122,7 +122,7 @@ export function createAgent(
   const authenticator = new DialAuthenticator({ domain, leaf, trust, verifier, policy });
   const grants = new OpenGrants({ policy, networks, nodes, owner });
   const resumable = new ResumableConnections({ maxDetachedPerOwner: config.maxConnectionsPerTunnel });
-  const pooled = new PooledConnectionWatch({ resolve: overrides.resolve, isMetered: config.metered });
+  const pooled = new PooledConnectionWatch({ resolve, isMetered: config.metered });
   const connections = new OpenConnections(grants, resumable, pooled);
   const current = { audit, grants, policy, own: () => tls.current(), tunnels: () => discovery.openTunnels };
   const retirement: Retirement = new Retirement(config.identity.dir, current);
@@ -155,15 +155,7 @@ export function createAgent(
         networks,
         owner,
         proveSite: () => owner.proveSite(leaf, tls.current().cert),
-        issuer: new GrantIssuer({
-          leaf,
-          authenticator,
-          policy,
-          networks,
-          nodes,
-          owner,
-          shareHost: overrides.shareHost,
-        }),
+        issuer: new GrantIssuer({ leaf, authenticator, policy, networks, nodes, owner, shareHost }),
         ...tables,
         ...shared,
         admitsDials: handover && (() => handover.admitsDials()),
@@ -174,11 +166,11 @@ export function createAgent(
         }),
         protocols: [PLAIN_PROTOCOL, ...features.flatMap(({ protocol }) => protocol ?? [])],
         maxConnectionsPerTunnel: config.maxConnectionsPerTunnel,
-        resolve: overrides.resolve,
+        resolve,
       },
     },
   );
-  const appChecks = { policy, nodes, networks, owner, resolve: overrides.resolve };
+  const appChecks = { policy, nodes, networks, owner, resolve };
   return { agent: discovery, handover, policy, tables, features, owner, site, appChecks };
 }
 

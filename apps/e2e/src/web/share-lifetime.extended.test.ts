@@ -55,12 +55,12 @@ describe('xylem share', { concurrency: true }, () => {
     for (const signal of ['SIGTERM', 'SIGHUP']) {
       test(`ends at ${signal}, and leaves no file`, async () => {
         const listFiles = () => readdirSync(site.deployment.userDir, { recursive: true });
-        const before = listFiles();
+        const files = listFiles();
         const share = await site.share(`${port} --public`);
         assert.equal(await site.visit(share.host), '200 up');
         share.child.kill(signal);
         assert.equal(await share.ended, signal);
-        assert.deepEqual(listFiles(), before);
+        assert.deepEqual(listFiles(), files);
         assert.equal(await isListed(site, share), false);
       });
     }
@@ -88,7 +88,7 @@ describe('xylem share', { concurrency: true }, () => {
       ['leaves', () => site.xylem('logout', 'leaves'), /logged out|not logged in|log in again/],
       ['disabled', () => site.deployment.administer('users', 'disable', 'disabled'), /account is disabled/],
       ['forbidden', () => site.setPolicy(BASE_POLICY), /policy does not let you share/],
-    ]) {
+    ] as const) {
       test(`ends for the user "${user}"`, async (t) => {
         t.after(() => site.setPolicy(SHARING_POLICY));
         await site.addUser(user);

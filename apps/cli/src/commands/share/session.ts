@@ -213,5 +213,5 @@ export function toShareError(error: unknown): unknown {
   if (!(error instanceof StatusError) || error.reason?.startsWith('share-') !== true)
     return toAdminError(error, { adminDir: undefined, isThroughRootProxy: true });
   const status = error.reason === 'share-not-allowed' ? STATUS.denied : STATUS.failed;
-  return new CommandError(status, error.detail.split('\n').map(escapeUnprintable).join('\n'));
+  return new CommandError(status, error.detail.replaceAll(/[^\n]+/g, escapeUnprintable));
 }

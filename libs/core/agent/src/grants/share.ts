@@ -10,7 +10,7 @@ export function findShareDenial(
   { shares }: Pick<Policy, 'shares'>,
   { leaf, node, port, app, isSealed }: Pick<GrantRequest, 'leaf' | 'node' | 'port' | 'app' | 'isSealed'>,
 ): Denial | undefined {
-  if (app !== host || isSealed === true)
+  if (app !== host || isSealed)
     return { reason: 'closed', detail: 'a share accepts only web requests for its own host name' };
   const share = shares?.get(leaf);
   if (share?.host === host && share.node === node && share.port === port) return undefined;
