@@ -1,5 +1,6 @@
 import { useSignal } from '@preact/signals';
 import { listFirst } from '@xylem/base';
+import { isWildcard } from '@xylem/policy/wildcards';
 import { AdminService, UserService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { reviewAndApply } from '../access-forms/apply-edit.tsx';
@@ -12,11 +13,22 @@ import { Tick } from '../ui/choice.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
 import { ONCE, QueryResult, useQuery } from '../ui/query.tsx';
-import { OPTION_FIELDS, PUBLIC_ENTRY, rebase, toForm, toPublicChange, toRequest } from './edits.ts';
+import {
+  listOptionFields,
+  listRoutes,
+  OPTION_FIELDS,
+  PUBLIC_ENTRY,
+  rebase,
+  toForm,
+  toPublicChange,
+  toRequest,
+  withRoutes,
+} from './edits.ts';
 import type { AppForm } from './edits.ts';
-import { SubjectsPicker, UpstreamPicker } from './pickers.tsx';
+import { RoutesPicker, SubjectsPicker, UpstreamPicker } from './pickers.tsx';
 
 const MAX_NAMED = 10;
+const HOST_ADVICE = `First point the host name to ${location.hostname} in DNS. A wildcard, such as *.preview.example.com, stands for every name of that level. It needs a certificate that you supply.`;
 const LABELS: Readonly<Record<string, string>> = {
   upstream: 'Node and port',
   title: 'Title',
@@ -50,27 +62,29 @@ export function EditAppDialog({ host, done }: { readonly host: string; readonly 
 /** @param current The app to change. Undefined adds an app. */
 function Form({ current, done }: { readonly current?: admin.GetAppResponse; readonly done: Done }) {
   const base = useSignal<AppForm>(current === undefined ? {} : toForm(current));
-  const form = useSignal(base.value);
+  const [form, routes] = [useSignal(base.value), useSignal(listRoutes(base.value))];
   const set = (name: string, value: string): void => void (form.value = { ...form.value, [name]: value });
   const bind = (name: string) => ({ value: form.value[name] ?? '', onType: (typed: string) => set(name, typed) });
   const tick = (name: string, label: string) => (
     <Tick label={label} value={form.value[name] === 'true'} onTick={(isOn) => set(name, isOn ? 'true' : '')} />
   );
   const submit = async (): Promise<void> => {
+    form.value = withRoutes(form.value, routes.value);
     const now = current && (await call(AdminService.getApp, { host: form.value['host'] ?? '' }));
     if (now !== undefined) {
       const rebased = rebase(base.value, form.value, toForm(now));
-      [base.value, form.value] = [toForm(now), rebased.form];
+      [base.value, form.value, routes.value] = [toForm(now), rebased.form, listRoutes(rebased.form)];
       if (rebased.conflicts.length > 0) throw conflictError(rebased.conflicts);
     }
     if (await save(base.value, form.value, now)) done(form.value['host']?.trim().toLowerCase());
   };
-  const isNew = current === undefined;
+  const [isNew, isPattern] = [current === undefined, isWildcard(form.value['host']?.trim() ?? '')];
   return (
     <AccountForm verb="Review" onSubmit={submit}>
-      {isNew && <p class="dim">First point the host name to {location.hostname} in DNS.</p>}
+      {isNew && <p class="dim">{HOST_ADVICE}</p>}
       {isNew && <Field label="Host name" {...bind('host')} placeholder="e.g. photos.example.com" required autofocus />}
       <UpstreamPicker {...bind('upstream')} />
+      <RoutesPicker routes={routes} />
       <Field label="Title (optional)" {...bind('title')} placeholder="e.g. Family photos" />
       <SubjectsPicker {...bind('openTo')} />
       <p class="dim">
@@ -82,7 +96,7 @@ function Form({ current, done }: { readonly current?: admin.GetAppResponse; read
         An app that relies on the header <code>Xylem-User</code> does not work until its port is closed, here or with{' '}
         <code>--exclusive</code>.
       </p>
-      {!isNew && tick('public', 'Public, for an app with a login of its own')}
+      {!isNew && !isPattern && tick('public', 'Public, for an app with a login of its own')}
       {form.value['public'] && (
         <Field
           label="Only from these networks (optional)"
@@ -94,7 +108,7 @@ function Form({ current, done }: { readonly current?: admin.GetAppResponse; read
         <summary>More options</summary>
         <div class="fields">
           {tick('plainIdentityHeaders', 'Send Xylem-User on an open port, where it can be forged')}
-          {OPTION_FIELDS.map(({ name, label, example }) => (
+          {listOptionFields(form.value).map(({ name, label, example }) => (
             <Field key={name} label={label} example={example} {...bind(name)} />
           ))}
         </div>

@@ -1,15 +1,26 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { udpPort } from '@xylem/base';
-import { listUpstreams, rebase, splitAddresses, toForm, toPublicChange, toRequest } from './edits.ts';
+import {
+  listOptionFields,
+  listRoutes,
+  listUpstreams,
+  rebase,
+  splitAddresses,
+  toForm,
+  toPublicChange,
+  toRequest,
+  withRoutes,
+} from './edits.ts';
 
 const options = [
   { name: 'hostHeader', values: ['localhost'] },
   { name: 'corsOrigins', values: ['https://a.example', 'https://b.example'] },
   { name: 'requestHeaders', values: ['X-Team'] },
 ];
+const API = { path: '/api', upstream: 'api.home:80' };
 const BEFORE = toForm({
-  app: { host: 'a.example', upstream: 'a.home:80', options, keys: [] },
+  app: { host: 'a.example', upstream: 'a.home:80', options, keys: [], routes: [API] },
   subjects: ['user:carol', 'user:everyone', 'group:CN=Ops,OU=G'],
 });
 const NOTHING = { host: 'a.example', upstream: '', options: [], allow: [], openTo: [], disallow: [], isUpdate: true };
@@ -26,6 +37,33 @@ test('a request names only the fields that were changed', () => {
     [{ openTo: 'carol' }, { disallow: ['user:everyone', 'group:CN=Ops,OU=G'] }],
   ])
     assert.deepEqual(toRequest(BEFORE, { ...BEFORE, ...typed }), { ...NOTHING, ...expected }, JSON.stringify(typed));
+});
+
+test('a request names only the routes that were changed', () => {
+  const change = (routes) => toRequest(BEFORE, withRoutes(BEFORE, routes)).options;
+  assert.deepEqual(change(listRoutes(BEFORE)), []);
+  assert.deepEqual(change([]), [{ name: '/api', values: [] }]);
+  assert.deepEqual(change([API, { path: ' /b ', upstream: 'b.home:80' }]), [{ name: '/b', values: ['b.home:80'] }]);
+  assert.deepEqual(change([{ ...API, path: '/v2' }]), [
+    { name: '/api', values: [] },
+    { name: '/v2', values: [API.upstream] },
+  ]);
+  assert.throws(() => change([API, API]), /Two routes have the path \/api/);
+  assert.throws(() => change([{ ...API, path: 'title' }]), /must start with a slash/);
+});
+
+test('a wildcard is offered no option that it refuses, unless the option must be cleared', () => {
+  for (const [form, expected] of [
+    [{ host: 'a.example' }, ['signInTtl', 'cookieDomain']],
+    [{ host: ' *.a.example' }, []],
+    [{ host: '*.a.example', signInTtl: '7d' }, ['signInTtl']],
+  ]) {
+    const names = listOptionFields(form).map(({ name }) => name);
+    assert.deepEqual(
+      ['signInTtl', 'cookieDomain'].filter((name) => names.includes(name)),
+      expected,
+    );
+  }
 });
 
 test('a new app is not an update', () => {
@@ -56,6 +94,8 @@ test("edits are applied to the app as it is now, and never replace someone else'
     [{ title: 'B' }, { openTo: '', public: '' }, { title: 'B' }],
     [{ openTo: 'ann, bob' }, { openTo: 'eve' }, { openTo: 'eve, bob' }],
     [{ openTo: '', title: 'B' }, { openTo: '', title: 'B' }, {}],
+    [{ '/a': 'a.home:80' }, { '/b': 'b.home:80' }, { '/a': 'a.home:80' }],
+    [{ '/a': 'a.home:80' }, { '/a': 'b.home:80' }, {}, ['/a']],
     [{ sources: '::1' }, { title: 'C' }, { sources: '::1' }],
     [{ title: 'B', public: '' }, { title: 'C' }, { public: '' }, ['title']],
     [{ sources: '::1' }, { public: '' }, {}, ['public']],

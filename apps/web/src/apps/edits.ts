@@ -1,10 +1,14 @@
 /** Turns the form of an app into a request that, like `xylem apps set`, names only what has changed. */
 import { formatGroupList, isUdp, parseGroupList } from '@xylem/base';
+import { isWildcard } from '@xylem/policy/wildcards';
 import type { admin } from '@xylem/wire/admin';
 import type { Site } from '../sites/sites.ts';
 import type { Option } from '../ui/choice.tsx';
 
-/** The text of each field, by name. All but `host`, `upstream`, `openTo`, `public` and `sources` are options. */
+/**
+ * The text of each field, by name. All but `host`, `upstream`, `openTo`, `public` and `sources` are options. As in a
+ * request, a route is an option whose name is its path.
+ */
 export type AppForm = Readonly<Record<string, string>>;
 
 interface OptionField {
@@ -32,6 +36,34 @@ export const OPTION_FIELDS: readonly OptionField[] = [
 ];
 
 const SSH_PORT = 22;
+const EXACT_NAMES_ONLY: ReadonlySet<string> = new Set(['signInTtl', 'cookieDomain']);
+
+/** An option that a wildcard refuses stays while it has a value, so that the user can clear it. */
+export function listOptionFields(form: AppForm): readonly OptionField[] {
+  const isPattern = isWildcard(form['host']?.trim() ?? '');
+  return OPTION_FIELDS.filter(({ name }) => !isPattern || !EXACT_NAMES_ONLY.has(name) || Boolean(form[name]));
+}
+
+export type Route = Pick<admin.AppRoute, 'path' | 'upstream'>;
+
+export function listRoutes(form: AppForm): readonly Route[] {
+  return Object.entries(form).flatMap(([path, upstream]) =>
+    path.startsWith('/') && upstream ? { path, upstream } : [],
+  );
+}
+
+/** Replaces the routes of a form. Throws a RangeError if a path does not start with a slash, or occurs twice. */
+export function withRoutes(form: AppForm, routes: readonly Route[]): AppForm {
+  const changed = { ...form };
+  for (const { path } of listRoutes(form)) changed[path] = '';
+  for (const route of routes) {
+    const path = route.path.trim();
+    if (!path.startsWith('/')) throw new RangeError(`The path “${path}” must start with a slash, as in /api.`);
+    if (changed[path]) throw new RangeError(`Two routes have the path ${path}. Remove one of them.`);
+    changed[path] = route.upstream;
+  }
+  return changed;
+}
 
 /** Splits at spaces and commas. A comma within a URL stays, unless a path or another URL follows it. */
 export function splitAddresses(text: string): string[] {
@@ -64,6 +96,7 @@ export function toForm({ app, subjects }: Pick<admin.GetAppResponse, 'app' | 'su
   const entry = app?.keys.find(({ isPublic }) => isPublic);
   return {
     ...Object.fromEntries(app?.options.map(({ name, values }) => [name, values.join(' ')]) ?? []),
+    ...Object.fromEntries(app?.routes.map(({ path, upstream }) => [path, upstream]) ?? []),
     host: app?.host ?? '',
     upstream: app?.upstream ?? '',
     openTo: formatGroupList(subjects.map(shortenSubject)),

@@ -1,5 +1,6 @@
 /** The fields of an app's form that offer what exists. Each can switch to typing, for what cannot be listed. */
 import { useSignal } from '@preact/signals';
+import type { Signal } from '@preact/signals';
 import { formatGroupList, parseGroupList } from '@xylem/base';
 import { listSubjects } from '../access-forms/grant-form.ts';
 import { users } from '../administration/users.tsx';
@@ -11,6 +12,7 @@ import type { Option } from '../ui/choice.tsx';
 import { Field } from '../ui/field.tsx';
 import { useWatched } from '../ui/query.tsx';
 import { listUpstreams, shortenSubject } from './edits.ts';
+import type { Route } from './edits.ts';
 
 interface PickerProps {
   readonly value: string;
@@ -20,7 +22,7 @@ interface PickerProps {
 /** The value of the option that switches to typing. No address or subject looks like this. */
 const TYPE = ':';
 
-export function UpstreamPicker({ value, onType }: PickerProps) {
+export function UpstreamPicker({ value, onType, label = 'Node and port' }: PickerProps & { readonly label?: string }) {
   const isTyping = useSignal(false);
   const options = listUpstreams(sites.value ?? [], isTyping.value ? '' : value);
   const choose = (chosen: string): void => {
@@ -30,7 +32,7 @@ export function UpstreamPicker({ value, onType }: PickerProps) {
   return (
     <>
       <Choice
-        label="Node and port"
+        label={label}
         value={isTyping.value ? TYPE : value}
         options={[...options, [TYPE, 'Not listed, or uses HTTPS…']]}
         onChoose={choose}
@@ -45,6 +47,38 @@ export function UpstreamPicker({ value, onType }: PickerProps) {
           </p>
         </>
       )}
+    </>
+  );
+}
+
+export function RoutesPicker({ routes }: { readonly routes: Signal<readonly Route[]> }) {
+  const change = (index: number, ...replacement: Route[]): void =>
+    void (routes.value = routes.value.toSpliced(index, 1, ...replacement));
+  return (
+    <>
+      {routes.value.map(({ path, upstream }, index) => (
+        <fieldset key={index} class="app-route fields">
+          <legend>Route {index + 1}</legend>
+          <Field
+            label="Paths under"
+            value={path}
+            onType={(typed) => change(index, { path: typed, upstream })}
+            placeholder="e.g. /api"
+            required
+          />
+          <UpstreamPicker label="Go to" value={upstream} onType={(typed) => change(index, { path, upstream: typed })} />
+          <button type="button" onClick={() => change(index)}>
+            Remove the route
+          </button>
+        </fieldset>
+      ))}
+      <button
+        type="button"
+        class="app-route-add"
+        onClick={() => change(routes.value.length, { path: '', upstream: '' })}
+      >
+        Send a path to another node
+      </button>
     </>
   );
 }

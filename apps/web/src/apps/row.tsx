@@ -1,6 +1,7 @@
 import { useSignal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
 import { errorMessage, listFirst } from '@xylem/base';
+import { isWildcard } from '@xylem/policy/wildcards';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { useEffect } from 'preact/hooks';
@@ -33,16 +34,19 @@ export function Row({ row: { host, upstream, title, mayOpen, details }, untested
   const access = useQuery([host, details === undefined], async () => details && call(AdminService.getApp, { host }));
   // Only `access` knows of a rule that keeps every browser out.
   const restricted = access.value.value?.app;
-  const app = details && {
-    ...details,
-    upstreamProblem: (restricted?.upstream === upstream ? restricted : details).upstreamProblem,
-  };
+  const { upstreamProblem = '', failingRoute } = (restricted?.upstream === upstream ? restricted : details) ?? {};
+  const app = details && { ...details, upstreamProblem, failingRoute };
   return (
     <tr>
       <th scope="row" class="wrap">
         {title ?? breakAtDots(host)}
         {title !== undefined && <small>{breakAtDots(host)}</small>}
         <small>to {breakAtDots(upstream)}</small>
+        {app?.routes.map((route) => (
+          <small key={route.path}>
+            {route.path} to {breakAtDots(route.upstream)}
+          </small>
+        ))}
       </th>
 
       <td class="wrap" data-heading="Who may open it">
@@ -50,13 +54,18 @@ export function Row({ row: { host, upstream, title, mayOpen, details }, untested
       </td>
       <td class="wrap">
         {app && (
-          <Status key={JSON.stringify([upstream, app.options])} app={app} mayOpen={mayOpen} untested={untested} />
+          <Status
+            key={JSON.stringify([upstream, app.options, app.routes.map((route) => route.upstream)])}
+            app={app}
+            mayOpen={mayOpen}
+            untested={untested}
+          />
         )}
       </td>
 
       <td class="row-actions">
         {app && session.value?.isAdmin && <Actions app={app} onEdit={onEdit} />}
-        {mayOpen && (
+        {mayOpen && !isWildcard(host) && (
           <a class="button main" href={addressOf(host)} target="_blank" rel="noreferrer" aria-label={`Open ${host}`}>
             Open
           </a>
@@ -182,17 +191,19 @@ function Actions({ app, onEdit }: Pick<RowProps, 'onEdit'> & { readonly app: adm
   return (
     <>
       <ConfirmButton confirmation={confirmation} name={host} isQuiet act={() => removeApp(host)} />
-      {buttons.map(([label, open], index) => (
-        <button
-          key={index}
-          type="button"
-          aria-haspopup="dialog"
-          aria-label={`${label}: ${host}`}
-          onClick={() => void open()}
-        >
-          {label}
-        </button>
-      ))}
+      {buttons
+        .filter(([label]) => label === 'Edit' || !isWildcard(host))
+        .map(([label, open], index) => (
+          <button
+            key={index}
+            type="button"
+            aria-haspopup="dialog"
+            aria-label={`${label}: ${host}`}
+            onClick={() => void open()}
+          >
+            {label}
+          </button>
+        ))}
     </>
   );
 }

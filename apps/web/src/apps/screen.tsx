@@ -39,8 +39,10 @@ export function AppsScreen() {
       <QueryResult query={query} what="apps">
         {(apps) => {
           const all = listRows(apps);
-          const found = all.filter(({ host, upstream, title = '' }) =>
-            `${title.toLowerCase()} ${host} ${upstream}`.includes(text),
+          const found = all.filter(({ host, upstream, title = '', details }) =>
+            [title.toLowerCase(), host, upstream, ...(details?.routes.map((route) => route.upstream) ?? [])]
+              .join(' ')
+              .includes(text),
           );
           return found.length === 0 ? (
             <Empty title={all.length === 0 ? 'No apps yet' : 'No apps match'}>

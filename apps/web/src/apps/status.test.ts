@@ -4,7 +4,7 @@ import { formatExplanation } from '@xylem/base';
 import type { Explanation } from '@xylem/base';
 import { listFindings } from './status.ts';
 
-const APP = { host: 'ha.test', upstream: 'ha.home:8123', options: [] };
+const APP = { host: 'ha.test', upstream: 'ha.home:8123', options: [], routes: [] };
 const toLine = (detail: string | Explanation): string =>
   typeof detail === 'string' ? detail : formatExplanation(detail);
 const HEALTHY = { ...APP, upstreamProblem: '', certificateState: 'issued', certificateProblem: '', rulesProblem: '' };
@@ -32,6 +32,21 @@ test('each finding names what has failed', () => {
       'bad No certificate, so browsers warn DNS',
     ],
     [{ certificateState: 'failed', isAcmeDisplaced: true }, OK, 'good Answers'],
+    [{ host: '*.a.test' }, { ...OK, status: 404 }, 'good Answers'],
+    [{ host: '*.a.test' }, { ...OK, status: 502 }, 'bad Answers with status 502'],
+    [
+      { host: '*.a.test', certificateState: 'off', certificateProblem: 'none' },
+      OK,
+      'good Answers',
+      'bad No certificate, so browsers warn none',
+    ],
+    [{ routes: [{ path: '/a', upstreamProblem: '' }] }, OK, 'good Answers', 'good /a: no known problem'],
+    [
+      { routes: [{ path: '/a', upstreamProblem: 'dead' }], upstreamProblem: 'route /a: dead', failingRoute: '/a' },
+      undefined,
+      'good No known problem',
+      'bad /a does not answer dead',
+    ],
     [{ rulesProblem: 'a1' }, OK, 'good Answers', 'partly Agents too old a1'],
   ]) {
     const findings = listFindings({ ...HEALTHY, ...app }, probe);

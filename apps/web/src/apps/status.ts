@@ -1,5 +1,6 @@
 /** Decides what the list of apps says about each app's health. */
 import type { Explanation } from '@xylem/base';
+import { isWildcard } from '@xylem/policy/wildcards';
 import { HOST_REFUSALS, explainAnswer } from '@xylem/status/app-answers';
 import type { admin } from '@xylem/wire/admin';
 import type { Severity } from '../ui/state.tsx';
@@ -20,9 +21,9 @@ export interface Finding {
 
 /** @param probe Undefined if the user has not tested the app. */
 export function listFindings(app: admin.App, probe: Probe | 'pending' | undefined): readonly Finding[] {
-  const findings = [judgeUpstream(app, probe)];
+  const findings = [judgeUpstream(app, probe), ...app.routes.map(judgeRoute)];
   const certificateState = app.isAcmeDisplaced === true ? 'off' : app.certificateState;
-  if (certificateState === 'failed')
+  if (certificateState === 'failed' || (isWildcard(app.host) && app.certificateProblem !== ''))
     findings.push({ mood: 'bad', summary: 'No certificate, so browsers warn', detail: app.certificateProblem });
   if (certificateState === 'pending')
     findings.push({ mood: 'partly', summary: 'Waiting for its certificate', detail: '' });
@@ -30,15 +31,22 @@ export function listFindings(app: admin.App, probe: Probe | 'pending' | undefine
   return findings;
 }
 
+function judgeRoute({ path, upstreamProblem: detail }: admin.AppRoute): Finding {
+  return detail === ''
+    ? { mood: 'good', summary: `${path}: no known problem`, detail }
+    : { mood: 'bad', summary: `${path} does not answer`, detail };
+}
+
 function judgeUpstream(app: admin.App, probe: Probe | 'pending' | undefined): Finding {
   if (probe === 'pending') return { mood: 'none', summary: 'Checking…', detail: '' };
   if (probe?.outcome === '') {
     const { status, text } = probe;
-    if (status < 400) return { mood: 'good', summary: 'Answers', detail: '' };
+    // The test of a wildcard asks for a made-up name, which the upstream need not know.
+    if (status < (isWildcard(app.host) ? 500 : 400)) return { mood: 'good', summary: 'Answers', detail: '' };
     const detail = HOST_REFUSALS.has(status) ? explainAnswer(app, status, text).explanation : '';
     return { mood: status < 500 ? 'partly' : 'bad', summary: `Answers with status ${status}`, detail };
   }
-  if (app.upstreamProblem !== '')
+  if (app.upstreamProblem !== '' && app.failingRoute === undefined)
     return { mood: 'bad', summary: 'Does not answer', detail: app.upstreamExplanation ?? app.upstreamProblem };
   if (probe === undefined) return { mood: 'good', summary: 'No known problem', detail: '' };
   if (probe.outcome === 'denied') return { mood: 'none', summary: 'Not checked', detail: probe.text };

@@ -1,3 +1,5 @@
+import { isWildcard } from '@xylem/policy/wildcards';
+import type { ComponentChildren } from 'preact';
 import { apiRequest, session } from '../session.ts';
 import { addressOf } from '../sites/node.tsx';
 import { useQuery } from '../ui/query.tsx';
@@ -45,16 +47,26 @@ export function AppTiles() {
         .toSorted((a, b) => a.title.localeCompare(b.title))
         .map(({ host, title, isOnline }) => (
           <li key={host}>
-            <a href={addressOf(host)} rel="noreferrer">
+            <TileLink host={host}>
               <i aria-hidden="true">{/[\p{L}\p{N}]/u.exec(title)?.[0].toUpperCase()}</i>
               <b>{title}</b>
-              <small>{host}</small>
+              <small>{isWildcard(host) ? `Any name under ${host.slice('*.'.length)}` : host}</small>
               {isOnline !== undefined && (
                 <State mood={isOnline ? 'good' : 'bad'}>{isOnline ? 'Online' : 'Offline'}</State>
               )}
-            </a>
+            </TileLink>
           </li>
         ))}
     </ul>
+  );
+}
+
+/** A wildcard has no address of its own. */
+function TileLink({ host, children }: { readonly host: string; readonly children: ComponentChildren }) {
+  if (isWildcard(host)) return <div>{children}</div>;
+  return (
+    <a href={addressOf(host)} rel="noreferrer">
+      {children}
+    </a>
   );
 }

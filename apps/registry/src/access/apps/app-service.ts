@@ -43,7 +43,7 @@ import type { ActivePolicy } from '../policy/active-policy.ts';
 import type { PublicationService } from '../publications/publications.ts';
 import { assertStaysClosed } from '../policy/opened-ports.ts';
 import { editPolicyText } from '../policy/policy-editor.ts';
-import { findAppProblem } from './upstream-problem.ts';
+import { findAppProblem, findUpstreamProblem } from './upstream-problem.ts';
 import type { ReportingAgent } from './upstream-problem.ts';
 import type { OpenIdClients } from '../openid/clients.ts';
 
@@ -121,7 +121,9 @@ export class AppService {
     const restricted = `rule ${rule} requires recorded or sealed connections, which a browser cannot open; exempt ${formatTarget(app)} from the rule`;
     return {
       app:
-        rule === undefined ? described : { ...described, upstreamProblem: restricted, upstreamExplanation: undefined },
+        rule === undefined
+          ? described
+          : { ...described, upstreamProblem: restricted, upstreamExplanation: undefined, failingRoute: undefined },
       users: users.sort().slice(0, MAX_LISTED_USERS),
       userCount: users.length,
       portUsers: portUsers.sort().slice(0, MAX_LISTED_USERS),
@@ -278,7 +280,11 @@ export class AppService {
       host,
       url: formatAppUrl(host, settings.root ?? ''),
       upstream: formatUpstream(app),
-      routes: (app.options?.routes ?? []).map((route) => ({ path: route.path, upstream: formatUpstream(route) })),
+      routes: (app.options?.routes ?? []).map((route) => ({
+        path: route.path,
+        upstream: formatUpstream(route),
+        upstreamProblem: findUpstreamProblem(route, agents).upstreamProblem,
+      })),
       options: describeOptions(app),
       keys: publications.listAppKeys(host).flatMap(({ at, user, keys = [] }) =>
         keys.map(({ name, sinceMs, expiresAtMs, pathPrefix = '', sources = [], isCertificate, isPublic }) => {

@@ -10,7 +10,7 @@ export interface ReportingAgent extends access.KnownAgent {
   readonly failedChecks: readonly tunnel.FailedAppCheck[];
 }
 
-type UpstreamProblem = Pick<admin.App, 'upstreamProblem' | 'upstreamExplanation' | 'isDown'>;
+type UpstreamProblem = Pick<admin.App, 'upstreamProblem' | 'upstreamExplanation' | 'isDown' | 'failingRoute'>;
 
 const NONE: UpstreamProblem = { upstreamProblem: '' };
 
@@ -18,7 +18,9 @@ const NONE: UpstreamProblem = { upstreamProblem: '' };
 export function findAppProblem(app: WebApp, agents: readonly ReportingAgent[]): UpstreamProblem {
   const ofRoutes = (app.options?.routes ?? []).flatMap((route) => {
     const { upstreamProblem, isDown } = findUpstreamProblem(route, agents);
-    return upstreamProblem === '' ? [] : { upstreamProblem: `route ${route.path}: ${upstreamProblem}`, isDown };
+    return upstreamProblem === ''
+      ? []
+      : { upstreamProblem: `route ${route.path}: ${upstreamProblem}`, isDown, failingRoute: route.path };
   });
   const problems = [findUpstreamProblem(app, agents), ...ofRoutes].filter(
     ({ upstreamProblem }) => upstreamProblem !== '',

@@ -728,7 +728,23 @@ export interface EditPolicyRequest {
     | PutAppRequest
     | undefined;
   /** Release 0.8 refuses this edit. */
-  grantOnRequest?: PolicyGrantOnRequest | undefined;
+  grantOnRequest?:
+    | PolicyGrantOnRequest
+    | undefined;
+  /** Release 0.8 refuses this edit. */
+  sharing?: PolicySharing | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Sets the ways in which a subject may share local ports under a domain. Other subjects keep their ways. */
+export interface PolicySharing {
+  /** A user's name, `group:NAME` or `everyone`. */
+  subject: string;
+  domain: string;
+  /** Any of `users`, `key` and `public`. If there is none, only a share's owner can open it. */
+  ways: string[];
+  /** Removes the subject from the entries for this domain instead. */
+  remove: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -848,6 +864,8 @@ export interface App {
     | undefined;
   /** The paths that lead to other upstreams. `upstream_problem` covers them too. */
   routes: AppRoute[];
+  /** The path of the route that `upstream_problem` is about, if it is about one. */
+  failingRoute?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -856,6 +874,8 @@ export interface AppRoute {
   path: string;
   /** Such as `api.berlin:8080` or `https://media.tokyo:443`. */
   upstream: string;
+  /** As in App, for this route alone. */
+  upstreamProblem: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7738,6 +7758,7 @@ function createBaseEditPolicyRequest(): EditPolicyRequest {
     checkOnly: false,
     app: undefined,
     grantOnRequest: undefined,
+    sharing: undefined,
     _unknownFields: {},
   };
 }
@@ -7767,6 +7788,9 @@ export const EditPolicyRequest: MessageFns<EditPolicyRequest> = {
     }
     if (message.grantOnRequest !== undefined) {
       PolicyGrantOnRequest.encode(message.grantOnRequest, writer.uint32(58).fork()).join();
+    }
+    if (message.sharing !== undefined) {
+      PolicySharing.encode(message.sharing, writer.uint32(66).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7848,6 +7872,14 @@ export const EditPolicyRequest: MessageFns<EditPolicyRequest> = {
             message.grantOnRequest = PolicyGrantOnRequest.decode(reader, reader.uint32());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.sharing = PolicySharing.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7890,6 +7922,116 @@ export const EditPolicyRequest: MessageFns<EditPolicyRequest> = {
     message.grantOnRequest = (object.grantOnRequest !== undefined && object.grantOnRequest !== null)
       ? PolicyGrantOnRequest.fromPartial(object.grantOnRequest)
       : undefined;
+    message.sharing = (object.sharing !== undefined && object.sharing !== null)
+      ? PolicySharing.fromPartial(object.sharing)
+      : undefined;
+    return message;
+  },
+};
+
+function createBasePolicySharing(): PolicySharing {
+  return { subject: "", domain: "", ways: [], remove: false, _unknownFields: {} };
+}
+
+export const PolicySharing: MessageFns<PolicySharing> = {
+  encode(message: PolicySharing, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.subject !== "") {
+      writer.uint32(10).string(message.subject);
+    }
+    if (message.domain !== "") {
+      writer.uint32(18).string(message.domain);
+    }
+    for (const v of message.ways) {
+      writer.uint32(26).string(v!);
+    }
+    if (message.remove !== false) {
+      writer.uint32(32).bool(message.remove);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PolicySharing {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePolicySharing();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.subject = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.domain = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.ways.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.remove = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<PolicySharing>, I>>(base?: I): PolicySharing {
+    return PolicySharing.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<PolicySharing>, I>>(object: I): PolicySharing {
+    const message = createBasePolicySharing();
+    message.subject = object.subject ?? "";
+    message.domain = object.domain ?? "";
+    message.ways = object.ways?.map((e) => e) || [];
+    message.remove = object.remove ?? false;
     return message;
   },
 };
@@ -8552,6 +8694,7 @@ function createBaseApp(): App {
     isAcmeDisplaced: undefined,
     identityHeaders: undefined,
     routes: [],
+    failingRoute: undefined,
     _unknownFields: {},
   };
 }
@@ -8602,6 +8745,9 @@ export const App: MessageFns<App> = {
     }
     for (const v of message.routes) {
       AppRoute.encode(v!, writer.uint32(170).fork()).join();
+    }
+    if (message.failingRoute !== undefined) {
+      writer.uint32(178).string(message.failingRoute);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8747,6 +8893,14 @@ export const App: MessageFns<App> = {
             message.routes.push(AppRoute.decode(reader, reader.uint32()));
             continue;
           }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.failingRoute = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8791,12 +8945,13 @@ export const App: MessageFns<App> = {
     message.isAcmeDisplaced = object.isAcmeDisplaced ?? undefined;
     message.identityHeaders = object.identityHeaders ?? undefined;
     message.routes = object.routes?.map((e) => AppRoute.fromPartial(e)) || [];
+    message.failingRoute = object.failingRoute ?? undefined;
     return message;
   },
 };
 
 function createBaseAppRoute(): AppRoute {
-  return { path: "", upstream: "", _unknownFields: {} };
+  return { path: "", upstream: "", upstreamProblem: "", _unknownFields: {} };
 }
 
 export const AppRoute: MessageFns<AppRoute> = {
@@ -8806,6 +8961,9 @@ export const AppRoute: MessageFns<AppRoute> = {
     }
     if (message.upstream !== "") {
       writer.uint32(18).string(message.upstream);
+    }
+    if (message.upstreamProblem !== "") {
+      writer.uint32(26).string(message.upstreamProblem);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8847,6 +9005,14 @@ export const AppRoute: MessageFns<AppRoute> = {
             message.upstream = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.upstreamProblem = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8874,6 +9040,7 @@ export const AppRoute: MessageFns<AppRoute> = {
     const message = createBaseAppRoute();
     message.path = object.path ?? "";
     message.upstream = object.upstream ?? "";
+    message.upstreamProblem = object.upstreamProblem ?? "";
     return message;
   },
 };
