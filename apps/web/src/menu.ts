@@ -19,7 +19,7 @@ export const MENU: readonly MenuItem[] = [
     views: { '/': 'Sites', [MACHINES_PATH]: 'Machines', '/mesh': 'Mesh' },
     subpages: ['files', 'machines'],
   },
-  { name: 'Apps', icon: 'apps', views: { '/apps': 'Web apps', '/published': 'Published ports' } },
+  { name: 'Apps', icon: 'apps', views: { '/apps': 'Web apps', '/published': 'Published ports and shares' } },
   { name: 'Terminals', icon: 'terminal', views: { '/terminals': 'Terminals' }, subpages: ['watch'] },
   {
     name: 'Activity',

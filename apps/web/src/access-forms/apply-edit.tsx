@@ -10,7 +10,7 @@ import { POLICY_CHANGED } from './preview.tsx';
 import type { Question } from './preview.tsx';
 
 type Edit = Partial<
-  Pick<admin.EditPolicyRequest, 'grant' | 'grantOnRequest' | 'revoke' | 'role' | 'app' | 'expectedVersion'>
+  Pick<admin.EditPolicyRequest, 'grant' | 'grantOnRequest' | 'revoke' | 'role' | 'sharing' | 'app' | 'expectedVersion'>
 >;
 
 const CONFLICT = 409;
@@ -51,7 +51,9 @@ export async function reviewAndApply(edit: Edit, question: Question): Promise<bo
   if (!(await askToConfirm({ ...question, warning, details, consequences: ['The change applies immediately.'] })))
     return false;
   // A rule for a removed user would apply to the next user of that name.
-  const [, user] = /^user:(.+)/s.exec((edit.grant ?? edit.grantOnRequest?.grant ?? edit.role)?.subject ?? '') ?? [];
+  const gain =
+    edit.grant ?? edit.grantOnRequest?.grant ?? edit.role ?? (edit.sharing?.remove ? undefined : edit.sharing);
+  const [, user] = /^user:(.+)/s.exec(gain?.subject ?? '') ?? [];
   if (user !== undefined && (await findUser(user)) === undefined)
     throw new Error(`Someone else has removed ${user}, so nothing was changed.`);
   try {

@@ -39,3 +39,7 @@ export async function fetchPublications(): Promise<readonly user.Publication[]> 
   const pages = await fetchAllPages((page) => call(UserService.listPublications, page));
   return pages.flatMap((page) => page.publications);
 }
+
+export async function fetchShares(): Promise<readonly user.Share[]> {
+  return (await fetchAllPages((page) => call(UserService.listShares, page))).flatMap((page) => page.shares);
+}

@@ -26,6 +26,7 @@ export const ROLE_NAMES: Readonly<Record<SubjectOutline['role'], string>> = {
   admin: 'Administers',
   auditor: 'Audits',
   'require-mfa': 'Needs a second factor',
+  share: 'May share ports',
   allow: 'Allowed',
   request: 'May request',
   approve: 'Approves requests',

@@ -2,6 +2,7 @@ import type { RuleOutline, SubjectOutline } from '@xylem/policy/review';
 import { formatApproximateDuration } from '@xylem/status/format';
 import { reviewAndApply } from '../access-forms/apply-edit.tsx';
 import { formatSubjectOf } from '../access-forms/role-button.tsx';
+import { describeWays, SharingButton } from '../access-forms/sharing-button.tsx';
 import { session } from '../session.ts';
 import { useAction } from '../ui/action.ts';
 import type { Action } from '../ui/action.ts';
@@ -15,6 +16,7 @@ import { GroupTags, UserLink } from './links.tsx';
 
 const SEVERITIES: Readonly<Partial<Record<SubjectOutline['role'], Severity>>> = {
   allow: 'good',
+  share: 'good',
   request: 'partly',
   deny: 'bad',
 };
@@ -22,6 +24,7 @@ const TOP_LEVEL: Readonly<Partial<Record<SubjectOutline['role'], readonly [key: 
   admin: ['admins', 'Users, machines and the policy'],
   auditor: ['auditors', 'Everything that administrators can read'],
   'require-mfa': ['requireMfa', 'Every login'],
+  share: ['sharing', 'Ports of their own computer'],
 };
 
 interface PolicyUsesProps {
@@ -49,14 +52,21 @@ interface RowProps extends Pick<Action, 'run'> {
 }
 
 function Row({ use, showsSubject, run }: RowProps & { readonly showsSubject: boolean }) {
-  const { subject, role, rule } = use;
+  const { subject, role, rule, sharing } = use;
   return (
     <tr>
       <th scope="row" class="wrap">
         <State mood={SEVERITIES[role] ?? 'none'}>{ROLE_NAMES[role]}</State>
         <small>{rule === undefined ? TOP_LEVEL[role]?.[0] : `Rule ${rule.name}`}</small>
       </th>
-      <td class="wrap">{rule === undefined ? TOP_LEVEL[role]?.[1] : <RuleScope rule={rule} />}</td>
+      <td class="wrap">
+        {rule === undefined ? TOP_LEVEL[role]?.[1] : <RuleScope rule={rule} />}
+        {sharing && (
+          <small>
+            {describeWays(sharing.ways)}, under {sharing.domain}
+          </small>
+        )}
+      </td>
       {showsSubject && (
         <td class="dim extra">
           {subject.kind === 'group' && <GroupTags groups={[subject.group]} />}
@@ -64,7 +74,10 @@ function Row({ use, showsSubject, run }: RowProps & { readonly showsSubject: boo
           {subject.kind === 'everyone' && 'Everyone'}
         </td>
       )}
-      <td class="row-actions">{rule !== undefined && <RuleAction use={use} rule={rule} run={run} />}</td>
+      <td class="row-actions">
+        {rule !== undefined && <RuleAction use={use} rule={rule} run={run} />}
+        {sharing && <SharingButton subject={formatSubjectOf(use)} entry={sharing} />}
+      </td>
     </tr>
   );
 }

@@ -7,6 +7,7 @@ import { buildUserRow, STATUS_SEVERITY } from '../administration/user-list.ts';
 import type { ListedUser } from '../administration/user-list.ts';
 import { users, UserWarnings } from '../administration/users.tsx';
 import { PublicationTable, usePublications } from '../published/screen.tsx';
+import { RunningShares } from '../published/shares.tsx';
 import { linkToAccessReport, linkToAudit, linkToRecordingsOf } from '../route.ts';
 import { Facts } from '../ui/facts.tsx';
 import { isAuditor } from '../ui/managed.tsx';
@@ -118,6 +119,7 @@ function UserSections({ user }: { readonly user: ListedUser }) {
           }}
         </QueryResult>
       </Section>
+      <RunningShares matches={(share) => share.user === user.name} />
     </>
   );
 }

@@ -4,25 +4,27 @@ import { fetchPublications } from '../administration/lists.ts';
 import { CommandButton } from '../commands/command-button.tsx';
 import { PUBLISH_PORT, unpublishPort } from '../commands/recipes.ts';
 import { UserLink } from '../people/links.tsx';
-import { session } from '../session.ts';
+import { mayAudit, session } from '../session.ts';
 import { PagedTable } from '../ui/paged-table.tsx';
 import { QueryResult, useQuery } from '../ui/query.tsx';
-import { Empty, Screen } from '../ui/screen.tsx';
+import { Screen } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
+import { Placeholder, Section } from '../ui/section.tsx';
 import { formatDateTime } from '../ui/time.ts';
+import { RunningShares, SharingPolicy } from './shares.tsx';
 
 export function usePublications() {
   return useQuery([], fetchPublications);
 }
 
-/** Lists the user's published ports and host names. Administrators and auditors see those of all users. */
+/** Lists the user's published ports, host names and shares. Administrators and auditors see those of all users. */
 export function PublishedScreen() {
   const publications = usePublications();
   const search = useSignal('');
   const text = search.value.trim().toLowerCase();
   return (
     <Screen
-      title="Published ports"
+      title="Published ports and shares"
       tools={
         <>
           <Search label="Search ports, nodes, users" text={search} />
@@ -30,19 +32,24 @@ export function PublishedScreen() {
         </>
       }
     >
-      <QueryResult query={publications} what="published ports">
-        {(all) => {
-          const found = all.filter((each) =>
-            [each.at, each.to, each.user, ...each.keys.map(({ name }) => name)].join(' ').includes(text),
-          );
-          if (found.length > 0) return <PublicationTable key={text} publications={found} all={all} />;
-          return (
-            <Empty title={all.length === 0 ? 'Nothing is published' : 'No published ports match'}>
-              <p>A published port lets anyone reach a node's service through the root proxy, without signing in.</p>
-            </Empty>
-          );
-        }}
-      </QueryResult>
+      <Section title="Published ports" description="Anyone can reach them through the root proxy, without signing in.">
+        <QueryResult query={publications} what="published ports">
+          {(all) => {
+            const found = all.filter((each) =>
+              [each.at, each.to, each.user, ...each.keys.map(({ name }) => name)].join(' ').includes(text),
+            );
+            if (found.length > 0) return <PublicationTable key={text} publications={found} all={all} />;
+            return (
+              <Placeholder>{all.length === 0 ? 'Nothing is published.' : 'No published ports match.'}</Placeholder>
+            );
+          }}
+        </QueryResult>
+      </Section>
+      <RunningShares
+        key={text}
+        matches={(share) => `${share.host} ${share.user} ${share.audience.join(' ')}`.toLowerCase().includes(text)}
+      />
+      {mayAudit() && <SharingPolicy />}
     </Screen>
   );
 }

@@ -7,7 +7,7 @@ import { describeDatabaseRoles } from './rules/databases.ts';
 import { formatAccessDuration } from './rules/expiry.ts';
 import { listSubjectUses } from './rules/subject-roles.ts';
 import type { SubjectRole } from './rules/subject-roles.ts';
-import type { Rule, Subject } from './rules/types.ts';
+import type { Rule, SharingEntry, Subject } from './rules/types.ts';
 
 export interface RuleOutline {
   readonly name: string;
@@ -31,6 +31,7 @@ export interface SubjectOutline {
   readonly subject: Subject;
   readonly role: SubjectRole;
   readonly rule: RuleOutline | undefined;
+  readonly sharing?: SharingEntry;
 }
 
 export interface PolicyOutline {

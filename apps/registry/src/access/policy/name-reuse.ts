@@ -16,7 +16,14 @@ import type { RegistryStore } from '../../store/registry-store.ts';
 type SubjectUse = ReturnType<typeof listSubjectUses>[number];
 
 const MAX_MENTIONS = 8;
-const GRANTING_ROLES: ReadonlySet<SubjectUse['role']> = new Set(['admin', 'auditor', 'allow', 'request', 'approve']);
+const GRANTING_ROLES: ReadonlySet<SubjectUse['role']> = new Set([
+  'admin',
+  'auditor',
+  'allow',
+  'request',
+  'approve',
+  'share',
+]);
 
 /** Returns what a new user of this name would get from an earlier one. Call it only if no user has the name. */
 export async function listInheritance(store: RegistryStore, name: string): Promise<readonly string[]> {
@@ -59,6 +66,7 @@ function listGrants(policy: Policy, name: string): readonly string[] {
   const places = uses.flatMap(({ subject, role, rule }) => {
     if (!GRANTING_ROLES.has(role)) return [];
     if (subject.kind === 'group') return `group ${subject.group}`;
+    if (role === 'share') return 'sharing';
     return rule === undefined ? `${role}s` : `rule ${rule.name}`;
   });
   // Apps are told the user's groups, so a group that the policy does not use may grant something there.

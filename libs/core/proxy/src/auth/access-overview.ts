@@ -58,11 +58,13 @@ export class AccessOverview {
     );
   }
 
-  /** Whether any rule lets the user reach a node, request access, or approve a request. */
+  /** Whether the policy lets the user reach a node, request access, approve a request, or share a port. */
   hasMoreThanApps(user: string): boolean {
     const groups = this.#source.groupsOf(user);
     const principals = resolvePrincipals(this.#source.policy(), user, groups);
-    return this.#source.policy().rules.some((rule) => {
+    const { rules, sharing = [] } = this.#source.policy();
+    if (sharing.some(({ subjects }) => subjects.some((each) => matchesSubject(each, principals)))) return true;
+    return rules.some((rule) => {
       const isOwn = rule.effect === 'allow' && rule.subjects.some((each) => matchesSubject(each, principals));
       if (isRequestableRule(rule)) return isOwn || isApprover(this.#source.policy(), rule, user, groups);
       return isOwn && rule.apps === undefined;
