@@ -10,6 +10,7 @@ import {
   findNextExpiry,
   isAdmin,
   mayAudit,
+  withRouteRules,
 } from '@xylem/policy';
 import type { Policy, Rule } from '@xylem/policy';
 import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../../store/records/access-request-record.ts';
@@ -20,6 +21,7 @@ import type { StoreMirror } from '../../store/mirror.ts';
 import { decodePolicyRecord } from '../../store/records/policy-record.ts';
 import { rolledBackError } from '../../store/rollback-hold.ts';
 import type { RollbackHold } from '../../store/rollback-hold.ts';
+import { holdsObsoleteKeys } from '../publications/app-keys.ts';
 import { restrictToHold } from './held-policy.ts';
 import { findServerNameConflict, indexServerNames } from './server-names.ts';
 import type { ServerNameSettings } from './server-names.ts';
@@ -160,8 +162,8 @@ export class ActivePolicy {
   }
 
   get servedPublications(): readonly UserPublication[] {
-    const { published, withheld } = this.#rules;
-    return [...published.values()].filter(({ at }) => !withheld.has(at));
+    const { policy, published, withheld } = this.#rules;
+    return [...published.values()].filter((each) => !withheld.has(each.at) && !holdsObsoleteKeys(policy, each));
   }
 
   get users(): readonly UserRecord[] {
@@ -196,7 +198,7 @@ export class ActivePolicy {
     const written = withUnconfirmedGroups(draft);
     const policy = { ...written, rules: [...withoutExpiredRestrictions(written.rules, now()), ...this.#approvedRules] };
     const source = {
-      rules: { ...this.#rules, policy },
+      rules: { ...this.#rules, policy: withRouteRules(policy) },
       getUserGroups: (name: string) => this.getUserGroups(name),
       user: (name: string) => this.user(name),
     };
@@ -429,6 +431,7 @@ export class ActivePolicy {
     const isSame =
       stored === this.#combined &&
       hold === this.#hold &&
+      (this.#siteLabels === this.#rules.policy.siteLabels || !hasRoutes(policy)) &&
       (hold === undefined || sameGroups(groups, this.#rules.groups)) &&
       countInForce(policy.rules) === countInForce(this.#rules.policy.rules);
     if (isSame && withheld === this.#rules.withheld && isDeepStrictEqual(approved, this.#approvedRules))
@@ -436,7 +439,8 @@ export class ActivePolicy {
     this.#combined = stored;
     this.#approvedRules = approved;
     this.#hold = hold;
-    return { ...stored, policy, withheld, distributed: encodeDistributedPolicy(policy) };
+    const complete = withRouteRules({ ...policy, siteLabels: this.#siteLabels });
+    return { ...stored, policy: complete, withheld, distributed: encodeDistributedPolicy(complete) };
   }
 
   /** Parses the stored policy. Returns undefined if it has not changed. */
@@ -482,7 +486,11 @@ export class ActivePolicy {
 }
 
 function countInForce(rules: readonly Rule[]): number {
-  return rules.filter(({ isLapsed }) => isLapsed !== true).length;
+  return rules.filter(({ isLapsed, isForRoutes }) => (isLapsed ?? isForRoutes) !== true).length;
+}
+
+function hasRoutes({ apps }: Policy): boolean {
+  return apps?.values().some(({ options }) => options?.routes !== undefined) === true;
 }
 
 function indexPublications(users: Iterable<UserRecord>): ReadonlyMap<string, UserPublication> {

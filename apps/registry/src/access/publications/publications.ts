@@ -10,7 +10,8 @@ import {
   mayPublish,
   allowedPublishLocations,
 } from '@xylem/policy';
-import type { Policy, PolicyDecision, PolicyQuery, PublishLocation } from '@xylem/policy';
+import type { Policy, PolicyDecision, PolicyQuery, PublishLocation, WebApp } from '@xylem/policy';
+import { digestRoutes, holdsObsoleteKeys } from './app-keys.ts';
 import { assertExactApp } from '../policy/host-names.ts';
 import type { PublishResponse, PublishRequest } from '@xylem/api';
 import { isName, formatTarget, isUdp, parsePort, formatPort, parseTarget, suggest } from '@xylem/base';
@@ -108,6 +109,7 @@ export class PublicationService {
     const owner = user === undefined ? undefined : directory.get(user).record;
     const publication = owner?.published.find(({ at }) => at === place);
     if (owner?.disabled !== false || publication === undefined || policy.apps?.has(place) === true) return undefined;
+    if (holdsObsoleteKeys(policy, publication)) return undefined;
     const query = { ...this.#buildQuery(owner.name, publication), app: findSharedAppHost(place) };
     return mayPublish(policy, query, parsePort(place) ?? place) && !activePolicy.decisions.findReservation(query)
       ? { ...publication, user: owner.name, loginAtMs: directory.findUnrevokedTime(owner.name) }
@@ -142,7 +144,7 @@ export class PublicationService {
     caller: string,
     host: string,
     draft?: Policy,
-  ): { readonly app: Target; readonly user: string; readonly at: string } {
+  ): { readonly app: WebApp; readonly user: string; readonly at: string } {
     const { activePolicy } = this.#deps;
     const isLocal = caller.startsWith(ADMIN_PREFIX);
     if (!isLocal && !activePolicy.isAdmin(caller))
@@ -180,7 +182,13 @@ export class PublicationService {
     const { leaf, node, port } = app;
     const added = replaced && keepsSources ? withSources(named, replaced.sources) : named;
     const published = { at, leaf, node, port, sinceMs: Math.max(Date.now(), issuedAtMs), keys: [added] };
-    await this.#change(user, `user/${caller}`, at, (own) => addPublication(own, published), issuedAtMs);
+    const routesDigest = digestRoutes(app);
+    const add = (own: readonly PublicationRecord[]): PublicationRecord[] =>
+      addPublication(
+        own.filter((each) => each.at !== at || each.routesDigest === routesDigest),
+        { ...published, ...(routesDigest && { routesDigest }) },
+      );
+    await this.#change(user, `user/${caller}`, at, add, issuedAtMs);
     // Another administrator's entry would keep the app open to its own sources.
     for (const other of key.isPublic === true ? this.listAppKeys(host) : []) {
       const earlier = other.keys?.find(({ isPublic }) => isPublic);
@@ -212,7 +220,7 @@ export class PublicationService {
   }
 
   /**
-   * Removes the keys of apps that were removed or whose upstream has changed, so that a later app does not inherit the
+   * Removes the keys of apps that were removed or whose upstream or routes have changed, so that a later app does not inherit the
    * keys.
    */
   removeObsoleteAppKeys(): Promise<void> {
@@ -243,10 +251,7 @@ export class PublicationService {
     const { activePolicy } = this.#deps;
     const { policy, published } = activePolicy.rules;
     if (activePolicy.isUnreadable) return;
-    for (const { at, user, sinceMs, ...target } of published.values()) {
-      const host = findSharedAppHost(at);
-      const app = policy.apps?.get(host ?? '');
-      if (host === undefined || (app !== undefined && formatTarget(app) === formatTarget(target))) continue;
+    for (const { at, user, sinceMs } of published.values().filter((each) => holdsObsoleteKeys(policy, each))) {
       const remove = (own: readonly PublicationRecord[]): PublicationRecord[] => {
         const kept = own.filter((each) => each.at !== at || each.sinceMs !== sinceMs);
         if (kept.length === own.length)

@@ -1,5 +1,5 @@
 /** Determines when approved requests, publications and OpenID sign-ins were in effect. It reuses the functions that enforce them. */
-import { findSharedAppHost, evaluatePolicy, listRestrictingRules, mayPublish } from '@xylem/policy';
+import { findSharedAppHost, evaluatePolicy, listRestrictingRules, mayPublish, listNamedRoutes } from '@xylem/policy';
 import type { Policy, Rule } from '@xylem/policy';
 import type { SiteLabels } from '@xylem/policy/labels';
 import {
@@ -114,13 +114,20 @@ export function* listPublications(
   for (const user of users.filter(({ record }) => record.published.length > 0)) {
     const listPolicies = splitByRules(state, user);
     for (const publication of user.record.published) {
+      const host = findSharedAppHost(publication.at) ?? '';
+      // The keys of an app open its routes too.
+      const routes = listNamedRoutes(host, state.policy.apps?.get(host)).filter((route) =>
+        sites.get(route.leaf)?.some((site) => selectsPort(filter, site, route)),
+      );
       for (const site of sites.get(publication.leaf) ?? []) {
         const whole = intersectPeriods(state.period, user.period);
-        if (!overlaps(whole, site.period) || !selectsPort(filter, site, publication)) continue;
+        const targets = [...(selectsPort(filter, site, publication) ? [publication] : []), ...routes];
+        if (!overlaps(whole, site.period)) continue;
         const offered = site.nodes.filter(({ name }) => name === publication.node);
         if (offered.length > 0 && offered.every(({ isDatabase }) => isDatabase)) continue;
         for (const { period, policy } of listPolicies(site, whole))
-          yield void rows.push(...toPublishedRows(policy, site, user, publication, period));
+          for (const target of targets)
+            yield void rows.push(...toPublishedRows(policy, site, user, publication, period, target));
       }
     }
   }
@@ -215,6 +222,7 @@ function toPublishedRows(
   { name, kind, groups }: ReportUser,
   { at, leaf, node, port, keys, sources }: PublicationRecord,
   period: Period,
+  target: Pick<PublicationRecord, 'leaf' | 'node' | 'port'>,
 ): readonly ReportRow[] {
   const query = { user: name, groups, leaf, node, port, app: findSharedAppHost(at), nowMs: period.fromMs };
   const deciding = mayPublish(policy, query, parsePort(at) ?? at) ? evaluatePolicy(policy, query).rule : undefined;
@@ -222,7 +230,7 @@ function toPublishedRows(
   if (rule === undefined) return [];
   const closes = (each: Rule): boolean => closesOtherName(each, site, query);
   if (query.app === undefined && listRestrictingRules(policy, query).some(closes)) return [];
-  const terms = describeSingle({ name, kind }, { leaf, node, port });
+  const terms = describeSingle({ name, kind }, target);
   const limit = (networks: readonly string[] | undefined): ReportRow['conditions'] =>
     networks === undefined ? [] : [{ kind: 'source', networks, ports: terms.ports }];
   const row = {

@@ -84,6 +84,8 @@ const published = z.object({
   sinceMs: instant,
   /** If present, clients must present one of these keys. An empty list admits nobody. */
   keys: z.array(publicationKey).optional(),
+  /** For the keys of an app with routes: identifies the routes that the app had when the keys were created. */
+  routesDigest: text.optional(),
   /** Whether TLS ends at the node. */
   passthrough: z.literal(true).optional(),
   sources,

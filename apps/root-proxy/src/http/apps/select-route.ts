@@ -11,7 +11,8 @@ const UNUSUAL = /[%\\;#]|\/[/.]/;
 const NORMALIZATIONS: readonly ((path: string) => string)[] = [
   (path) => path.replace(/#.*/s, ''),
   removeParameters,
-  // Some servers decode everything but separators, and some decode twice.
+  // Some servers decode only dots, some everything but separators, and some decode twice.
+  (path) => decodeAscii(path, /%2e/gi),
   (path) => decodeAscii(path, /%(?!2f|5c|3b|25)[0-7][0-9a-f]/gi),
   (path) => decodeAscii(path, /%[0-7][0-9a-f]/gi),
   (path) => decodeAscii(path, /%[0-7][0-9a-f]/gi),
