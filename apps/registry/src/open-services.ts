@@ -71,6 +71,7 @@ import { encodePublications } from './access/publications/wire.ts';
 import { AppService } from './access/apps/app-service.ts';
 import { buildAppClaims } from './access/grants/app-claims.ts';
 import type { ActivePolicy } from './access/policy/active-policy.ts';
+import { RunningShares } from './access/shares/running-shares.ts';
 import { OpenIdClients, recordMissingIssuers } from './access/openid/clients.ts';
 import { OpenIdEndpoints } from './access/openid/endpoints.ts';
 import { OpenIdSigningKeys } from './access/openid/signing-keys.ts';
@@ -117,7 +118,7 @@ type LaterService =
 
 type CoreServices = Pick<
   RegistryServices,
-  'store' | 'caService' | 'signer' | 'verifier' | 'replica' | 'revoked' | 'callers' | 'inventory'
+  'store' | 'caService' | 'signer' | 'verifier' | 'replica' | 'revoked' | 'callers' | 'inventory' | 'shares'
 > &
   Pick<RegistryServices, 'rollbacks' | 'rollbackResolver'> &
   UsersAndPolicy;
@@ -199,7 +200,10 @@ async function openAccess(
   { store, rollbacks }: Pick<CoreServices, 'store' | 'rollbacks'>,
   hasExternalCa: boolean,
   { passwordCost }: ServiceOverrides,
-): Promise<{ services: UsersAndPolicy & Pick<CoreServices, 'revoked' | 'callers' | 'inventory'>; start: () => void }> {
+): Promise<{
+  services: UsersAndPolicy & Pick<CoreServices, 'revoked' | 'callers' | 'inventory' | 'shares'>;
+  start: () => void;
+}> {
   const [{ settings, audit, closers }, { mirror }] = [context, store];
   const inventory = new RegistryInventory(store);
   const listAgents: ListAgents = (isWanted) => scanOfferedNodes(mirror, isWanted);
@@ -208,9 +212,11 @@ async function openAccess(
   closers.push(() => access.close());
   await access.check();
   const revoked = new RegistryRevocationChecker({ mirror, domain: settings.domain, registry: settings.id, audit });
-  const { directory } = access.services;
+  const { directory, activePolicy } = access.services;
   const callers = new CallerChecker({ mirror, revoked, directory, hasExternalCa, findHold });
-  return { services: { ...access.services, revoked, callers, inventory }, start: access.start };
+  const shares = new RunningShares({ store, audit, registry: settings.id, activePolicy, callers });
+  closers.push(() => shares.close());
+  return { services: { ...access.services, revoked, callers, inventory, shares }, start: access.start };
 }
 
 function openAccessReports(
@@ -263,7 +269,7 @@ function openResources(
 
 async function openAreas(context: Context, core: CoreServices): Promise<Omit<RegistryServices, LaterService>> {
   const { settings, telemetry, audit, maintenance, closers } = context;
-  const { store, caService, signer, verifier, activePolicy, directory, publications, callers } = core;
+  const { store, caService, signer, verifier, activePolicy, directory, publications, callers, shares } = core;
   const { domain, root = '', authority } = settings;
   const [{ keyring }, { mirror }] = [caService, store];
   const shared = { ...core, settings, domain, root, telemetry, audit, maintenance, now: () => Date.now() };
@@ -284,7 +290,13 @@ async function openAreas(context: Context, core: CoreServices): Promise<Omit<Reg
     verifier,
     refusal: (identity, issuedAtMs) => callers.refusal(identity, issuedAtMs),
     findUserState: (user) => directory.get(user).state,
-    leafPolicies: new LeafPolicySigner({ signer, policy: activePolicy, mirror, userTtlMs: authority.userTtlMs }),
+    leafPolicies: new LeafPolicySigner({
+      signer,
+      policy: activePolicy,
+      shares,
+      mirror,
+      userTtlMs: authority.userTtlMs,
+    }),
     signAssertion: (user, app, lifetimeMs) => {
       const { state, record } = directory.get(user);
       return browserKeys.assertion(
@@ -294,7 +306,7 @@ async function openAreas(context: Context, core: CoreServices): Promise<Omit<Reg
         buildAppClaims(activePolicy.rules.policy, state?.id, record, activePolicy.users, Date.now()),
       );
     },
-    published: (at) => publications.at(at),
+    published: (at) => publications.at(at) ?? shares.findOpened(at),
     findApp: (host) => activePolicy.rules.policy.apps?.get(host),
     findAppAccessEnd: (user, host) => findAppAccessEnd(activePolicy, user, host),
     findSignInLimitMs: (host, expiresAtMs) =>
@@ -332,7 +344,7 @@ type AppStores = Pick<RegistryServices, 'appPins' | 'http2'>;
 /** Creates the services that send changes to root proxies and collect their confirmations. */
 function openUpdates(
   { settings, telemetry, audit, closers }: Context,
-  { store, caService, replica, activePolicy, callers, rollbacks }: CoreServices,
+  { store, caService, replica, activePolicy, shares, callers, rollbacks }: CoreServices,
   apps: AppStores,
   browserKeys: BrowserKeys,
 ): Pick<RegistryServices, 'broadcaster' | 'confirmations' | 'roster'> {
@@ -340,17 +352,19 @@ function openUpdates(
     mirror: store.mirror,
     policy: () => ({
       ...encodePolicy(activePolicy, apps),
+      shares: shares.encoded,
       isOnHold: store.mirror.get(HOLD_KEY) !== undefined || undefined,
     }),
     labels: () => activePolicy.rules.policy.siteLabels,
     isDeactivated: (identity) => callers.isDeactivated(identity),
     browserKeys,
-    flushPolicy: () => activePolicy.flush(),
+    flushPolicy: () => [activePolicy.flush(), shares.flush()].includes(true),
     signCheckpoint: () => rollbacks.signCheckpoint(),
     findHold: () => rollbacks.hold,
   });
   rollbacks.onChange(() => queueMicrotask(() => activePolicy.refresh()));
   activePolicy.onChange(() => broadcaster.refresh());
+  shares.onChange(() => broadcaster.refresh());
   caService.onChange(() => broadcaster.refresh());
   const flush = (): bigint => broadcaster.flush();
   const confirmations = new ChangeConfirmations({ store, replica, metrics: telemetry.metrics, flush });
@@ -436,7 +450,7 @@ function startAcme(
 }
 
 /** Encodes the active policy for root proxies. */
-function encodePolicy(activePolicy: ActivePolicy, { appPins, http2 }: AppStores): SecurityPolicyFields {
+function encodePolicy(activePolicy: ActivePolicy, { appPins, http2 }: AppStores): Omit<SecurityPolicyFields, 'shares'> {
   const { version, distributed, userLogins, appsWithOptions, groups } = activePolicy.rules;
   return {
     policyVersion: BigInt(version),

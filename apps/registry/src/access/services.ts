@@ -1,3 +1,4 @@
+import type { AuditLog } from '@xylem/audit';
 import type { StatementVerifier } from '@xylem/pki/statements';
 import type { RegistrySettings } from '../config.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
@@ -11,6 +12,9 @@ import type { AppService } from './apps/app-service.ts';
 import type { AppPinStore } from './apps/app-pins.ts';
 import type { Http2SettingStore } from './apps/http2-setting.ts';
 import type { GrantIssuer } from './grants/grant-issuer.ts';
+import type { RunningShares } from './shares/running-shares.ts';
+import type { UserDirectory } from '../accounts/users/user-directory.ts';
+import type { SuppliedCertificates } from '../certificates/web/supplied.ts';
 import type { OpenIdClients } from './openid/clients.ts';
 import type { OpenIdEndpoints } from './openid/endpoints.ts';
 
@@ -23,6 +27,12 @@ export interface AccessServices {
   readonly verifier: StatementVerifier;
   readonly activePolicy: ActivePolicy;
   readonly publications: PublicationService;
+  readonly shares: RunningShares;
+  /** The deployment's public address, or an empty string if it has none. */
+  readonly root: string;
+  readonly audit: AuditLog;
+  readonly directory: UserDirectory;
+  readonly supplied: SuppliedCertificates;
   readonly requests: AccessRequestService;
   readonly accessReports: AccessReports;
   readonly callers: CallerChecker;

@@ -21,6 +21,7 @@ import { PRESENT_FACTOR } from '../accounts/mfa/operations.ts';
 import { NOTIFICATION_OPERATIONS } from '../cluster/notifications/operations.ts';
 import { POLICY_OPERATIONS } from '../access/policy/operations.ts';
 import { PUBLISH_OPERATIONS } from '../access/publications/operations.ts';
+import { SHARE_OPERATIONS } from '../access/shares/operations.ts';
 import { APP_OPERATIONS } from '../access/apps/operations.ts';
 import { OPENID_OPERATIONS } from '../access/openid/operations.ts';
 import { SCIM_OPERATIONS } from '../accounts/scim/operations.ts';
@@ -58,6 +59,7 @@ export const OPERATIONS: readonly Operation[] = [
   ...NOTIFICATION_OPERATIONS,
   ...POLICY_OPERATIONS,
   ...PUBLISH_OPERATIONS,
+  ...SHARE_OPERATIONS,
   ...APP_OPERATIONS,
   ...OPENID_OPERATIONS,
   ...SCIM_OPERATIONS,

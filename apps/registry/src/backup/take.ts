@@ -9,11 +9,12 @@ import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import { OPENID_TOKENS_PREFIX } from '../store/records/openid-records.ts';
 import { HEARTBEATS_PREFIX, REGISTRIES_PREFIX, listRegistryIds } from '../store/records/roster-record.ts';
+import { SHARES_PREFIX } from '../store/records/share-record.ts';
 import { BackupError } from './archive.ts';
 import type { Backup } from './archive.ts';
 
-/** OpenID codes and tokens may have been used or revoked by the time of a restore. */
-const OMITTED_PREFIXES = [REGISTRIES_PREFIX, HEARTBEATS_PREFIX, OPENID_TOKENS_PREFIX];
+/** OpenID codes and tokens may have been used or revoked by the time of a restore, and shares may have ended. */
+const OMITTED_PREFIXES = [REGISTRIES_PREFIX, HEARTBEATS_PREFIX, OPENID_TOKENS_PREFIX, SHARES_PREFIX];
 
 /** Reads the contents of a new backup from a running registry's store. Rejects with a BackupError. */
 export async function takeBackup(settings: RegistrySettings, store: RecordStore): Promise<Backup> {

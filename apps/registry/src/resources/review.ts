@@ -1,7 +1,7 @@
 /** Describes a plan to the person who reviews it: the changed fields, who gains and loses access, and likely mistakes. */
 import { parsePort, suggest } from '@xylem/base';
 import { lineDiff } from '@xylem/base/line-diff';
-import { isAdmin, mayPublish, readPolicy, resolveAppKey } from '@xylem/policy';
+import { findShareDomain, isAdmin, mayPublish, readPolicy, resolveAppKey } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import { decodeSiteLabels } from '@xylem/policy/labels';
 import type { SiteLabelMap } from '@xylem/policy/labels';
@@ -180,6 +180,7 @@ function findWarnings({ before, after }: Change, { policy, users }: AccessState)
   if (after?.kind !== 'Publication') return [];
   const { name: at, user, to } = after;
   const query = { ...parsePublishedTarget(to), user, groups: users.get(user) ?? [], nowMs: Date.now() };
+  if (findShareDomain(policy, at) !== undefined) return [`${at} is under a domain for shares; remove one of the two`];
   const app = resolveAppKey(policy.apps, at);
   if (app !== undefined)
     return [`${at} is also ${app === at ? 'an app' : `under the app ${app}`} in the policy; remove one of the two`];

@@ -46,6 +46,8 @@ export type AuditKind =
   | 'user.passkeys'
   /** A user published a service or stopped publishing one. */
   | 'user.published'
+  | 'share.started'
+  | 'share.ended'
   /** An administrator removed a user. */
   | 'user.removed'
   /** An identity provider confirmed a user and reported their groups. A second factor may still follow. */

@@ -74,6 +74,8 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
   'user.passkeys': { done: 'changed the passkeys of', failed: 'failed to change the passkeys of' },
   'published.refused': { denied: 'presented an invalid key to' },
   'user.published': { done: 'changed what is published:', failed: 'failed to change what is published:' },
+  'share.started': { done: 'started sharing', failed: 'failed to share' },
+  'share.ended': { done: 'ended the share', failed: 'failed to end the share' },
   'user.removed': { done: 'removed user', failed: 'failed to remove user' },
   'user.signed-on': { done: 'was confirmed by single sign-on', failed: 'could not be stored after single sign-on' },
   'user.login': { done: 'signed in' },
@@ -285,6 +287,11 @@ function describeCircumstances({ kind, outcome, details, summary }: AuditLine): 
       ...['sources', 'keySources'].flatMap((name) => (details[name] ? `only from ${details[name]}` : [])),
     ].join(', ');
   if (kind === 'log.summarized') return `${details['events']} since ${details['from']}: ${details['cause']}`;
+  if (kind === 'share.ended') return String(details['cause'] ?? '');
+  if (kind === 'share.started')
+    return [`port ${details['port']}`, details['audience'], details['key'] && 'key', details['public'] && 'public']
+      .filter(Boolean)
+      .join(', ');
   if (kind === 'user.delegated') return String(details['scope']);
   if (kind === 'recording.started') return `recording ${details['recording']}`;
   if (kind === 'kubernetes.request')

@@ -133,7 +133,9 @@ export {
   SHARE_RULE,
   SHARE_SITE_PREFIX,
   toShareKeyLocation,
+  toShareRule,
 } from './rules/shares.ts';
+export { listSharingDomains } from './rules/sharing.ts';
 export { listPortBoundLogins } from './rules/ssh-ports.ts';
 export type { ReportedPorts } from './rules/ssh-ports.ts';
 export { listSubjectUses } from './rules/subject-roles.ts';

@@ -20,7 +20,11 @@ async function opened(changes: Partial<GrantIssuerDeps> = {}) {
     verifier,
     refusal: () => undefined,
     findUserState: () => undefined,
-    leafPolicies: { get: () => ({ statement: 'signed', validMs: 1 }), findCutoffMs: () => 0 },
+    leafPolicies: {
+      get: () => ({ statement: 'signed', validMs: 1 }),
+      findCutoffMs: () => 0,
+      isEndedShare: () => false,
+    },
     ready: async () => true,
     published: () => undefined,
     findAppAccessEnd: () => Infinity,
@@ -154,7 +158,7 @@ test('a batch of leaf policies ends before a failure, and at its limits', async 
     statement: leaf.repeat(leaf === 'big' ? 30_000 : 1),
     validMs: leaf === 'x' ? 0 : 1,
   });
-  const { permission } = await opened({ leafPolicies: { get } });
+  const { permission } = await opened({ leafPolicies: { get, isEndedShare: () => false } });
   for (const [leaves, answered] of [
     [['a', 'b'], 2],
     [['a', 'x', 'b'], 1],

@@ -1,5 +1,6 @@
 import { status as Status } from '@grpc/grpc-js';
 import { errorMessage, isName, formatTarget, RateQuota } from '@xylem/base';
+import type { Target } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { withDeadline } from '@xylem/net';
 import { parsePublicKey } from '@xylem/operations/request-body';
@@ -13,7 +14,6 @@ import type { WebApp } from '@xylem/policy';
 import type { LoginStore } from '../../accounts/login/login-records.ts';
 import type { MfaSessionStore } from '../../accounts/mfa/mfa-sessions.ts';
 import type { UserState } from '../../store/records/user-state-record.ts';
-import type { PublicationService } from '../publications/publications.ts';
 import type { LeafPolicySigner } from './leaf-policies.ts';
 
 export interface GrantIssuerDeps {
@@ -23,7 +23,7 @@ export interface GrantIssuerDeps {
   /** Returns why a credential issued to `identity` at that time is revoked, or undefined if it is valid. */
   readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
   readonly findUserState: (user: string) => UserState | undefined;
-  readonly leafPolicies: Pick<LeafPolicySigner, 'get' | 'getRevocationList' | 'findCutoffMs'>;
+  readonly leafPolicies: Pick<LeafPolicySigner, 'get' | 'getRevocationList' | 'findCutoffMs' | 'isEndedShare'>;
   /** Signs the JWT that identifies a user to an app. */
   readonly signAssertion: (user: string, app: string, lifetimeMs: number) => Promise<string>;
   readonly findApp: (host: string) => WebApp | undefined;
@@ -31,8 +31,8 @@ export interface GrantIssuerDeps {
   /** Returns how long a login that expires at that time may open the app at most, whatever its `signInTtl` is now. */
   readonly findSignInLimitMs: (host: string, expiresAtMs: number) => number;
   readonly loginStore: Pick<LoginStore, 'extendForApp'>;
-  /** Looks up the publication at a public port or host name. */
-  readonly published: PublicationService['at'];
+  /** Looks up the publication at a public port or host name, or the share that a key or the public may open. */
+  readonly published: (at: string) => (Target & { readonly user: string; readonly loginAtMs: number }) | undefined;
   /** Waits up to `waitMs` for the store's records to load. Nothing is signed until they have. */
   readonly ready: (waitMs: number) => Promise<boolean>;
   /** Called when a leaf policy cannot be signed, which blocks all dials to that leaf cluster. */
@@ -86,6 +86,8 @@ export class GrantIssuer {
     this.#checkRateLimit(this.#policies, proxy);
     if (!isName(leaf)) throw new StatusError(Status.INVALID_ARGUMENT, 'invalid leaf cluster name');
     await this.#assertReady();
+    if (this.#deps.leafPolicies.isEndedShare(leaf))
+      throw new StatusError(Status.FAILED_PRECONDITION, 'the share is not running');
     try {
       const signed = this.#deps.leafPolicies.get(
         leaf,

@@ -37,6 +37,7 @@ async function signing(rules: AccessSnapshot) {
   const store = { rules, records: [] as readonly string[], behindMs: 0, revision: 7n, now: 0 };
   const policies = new LeafPolicySigner({
     signer,
+    shares: { bySite: new Map() },
     policy: {
       get rules() {
         return store.rules;

@@ -2,16 +2,24 @@ import { DISTRUSTED_BEFORE_MS, REVOCATIONS_PREFIX, TRUST_KEY, listRootNames } fr
 import type { SiteLabels } from '@xylem/policy/labels';
 import { MAX_POLICY_LIFETIME_MS, StatementError } from '@xylem/pki/statements';
 import type { LeafPolicy, LeafPolicyForm, StatementSigner } from '@xylem/pki/statements';
-import { listCheckedUpstreams, slicePolicyForLeaf, mergeGroupMembers, selectUserLogins } from '@xylem/policy';
+import {
+  isShareSite,
+  listCheckedUpstreams,
+  slicePolicyForLeaf,
+  mergeGroupMembers,
+  selectUserLogins,
+} from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import type { ActivePolicy, AccessSnapshot } from '../policy/active-policy.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
+import type { RunningShares } from '../shares/running-shares.ts';
 import { selectAgentRevocations } from '../../certificates/identities/agent-revocations.ts';
 import { readDistrustedRoots } from '../../certificates/ca/distrusted-roots.ts';
 
 export interface LeafPolicySignerDeps {
   readonly signer: Pick<StatementSigner, 'leafPolicy' | 'revocationList'>;
   readonly policy: Pick<ActivePolicy, 'rules'>;
+  readonly shares: Pick<RunningShares, 'bySite'>;
   readonly mirror: Pick<StoreMirror, 'get' | 'under' | 'behindMs' | 'revision'>;
   /** The configured lifetime of a login. */
   readonly userTtlMs: number;
@@ -88,12 +96,18 @@ export class LeafPolicySigner {
     if (validMs < 1_000 || this.#rules === undefined) return { statement: '', validMs: 0 };
     this.#fullPolicy ??= mergeGroupMembers(this.#rules.policy, this.#rules.groups);
     const { version: policyVersion } = this.#rules;
-    const policy = slicePolicyForLeaf({ ...this.#fullPolicy, siteLabels }, leaf);
+    const policy = slicePolicyForLeaf({ ...this.#fullPolicy, siteLabels, shares: this.#deps.shares.bySite }, leaf);
     const content = { leaf, revision: mirror.revision, policyVersion, policy, revoked: this.#revoked };
     const statement = this.#sign(content, this.#rules, validMs, form);
     const signed = { statement, labels, signedAt: now, signedAtMs: Date.now(), expiresAt: now + validMs };
-    this.#signed.set(key, signed);
+    // Each run of a share has a new site, so caching their policies would make the cache grow without bound.
+    if (!isShareSite(leaf)) this.#signed.set(key, signed);
     return withRemainingValidity(signed, now);
+  }
+
+  /** Whether the site belongs to a share that is not running. */
+  isEndedShare(leaf: string): boolean {
+    return isShareSite(leaf) && !this.#deps.shares.bySite.has(leaf);
   }
 
   /** Returns the signed revocation list that all leaf clusters share. It has the same lifetime as a leaf policy. */

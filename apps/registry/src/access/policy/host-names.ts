@@ -1,12 +1,20 @@
 /**
- * A host name belongs to the server, to an app or to a publication. The stores of all three check a new claim here.
+ * A host name belongs to the server, to an app, to a publication or to shares. Their stores check a new claim here.
  * A wildcard app claims every name under it. Only an exact app may take a name over, from a publication, which then ends; see `displacesPublication`.
  */
 import { formatTarget, parsePort, quoteShellWord, suggest } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { POLICY_KEY, USERS_PREFIX, userKey } from '@xylem/pki';
-import { findSharedAppHost, isWildcard, parseAppKey, readPolicy, resolveAppKey, toWildcard } from '@xylem/policy';
+import {
+  findShareDomain,
+  findSharedAppHost,
+  isWildcard,
+  parseAppKey,
+  readPolicy,
+  resolveAppKey,
+  toWildcard,
+} from '@xylem/policy';
 import type { AppsChange, Policy, PublicationSummary } from '@xylem/policy';
 import { ADDRESSES_KEY, decodeAddresses } from '../../store/records/public-address-record.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
@@ -69,7 +77,11 @@ export async function findHostConflict(
   }
   if (claimant === 'app') return undefined;
   const { record } = await store.read(POLICY_KEY, decodePolicyRecord);
-  const key = resolveAppKey(readApps(record?.yaml), host);
+  const read = readPolicy(record?.yaml ?? '');
+  const shareDomain = read.ok ? findShareDomain(read.policy, host) : undefined;
+  if (shareDomain !== undefined)
+    return `${host} is under ${shareDomain}, which the policy reserves for shares; choose a host name outside it`;
+  const key = resolveAppKey(read.ok ? read.policy.apps : undefined, host);
   if (key === undefined) return undefined;
   if (key !== host)
     return `${host} is taken by the wildcard app ${key}; choose a host name outside it, or first run: xylem apps rm ${quoteShellWord(key)}`;
@@ -88,6 +100,15 @@ async function findWildcardConflict(deps: HostNameDeps, key: string): Promise<st
   const users = (await store.list(USERS_PREFIX, decodeUser)).flatMap(({ record }) => record ?? []);
   const publication = listPublications(users).find(({ at, isApp }) => !isApp && toWildcard(at) === key);
   return publication && `${key} overlaps a publication: ${describePublishedHost(publication.at, publication.user)}`;
+}
+
+/** Returns why domains that are new under `sharing` cannot be reserved for shares. */
+export async function findSharingConflicts(deps: HostNameDeps, storedYaml: string, next: Policy): Promise<string[]> {
+  const stored = readPolicy(storedYaml);
+  const domains = new Set(next.sharing?.map(({ domain }) => domain));
+  for (const { domain } of (stored.ok && stored.policy.sharing) || []) domains.delete(domain);
+  const conflicts = await Promise.all([...domains].map((domain) => findWildcardConflict(deps, `*.${domain}`)));
+  return conflicts.flatMap((conflict) => (conflict === undefined ? [] : `sharing: ${conflict}`));
 }
 
 /** Warns about each removed app whose name a wildcard serves from now on. */

@@ -12,7 +12,15 @@ import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
 import type { Call, Operation } from '@xylem/operations/operation';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
-import { formatExpiry, isAdmin, requiresMfaToLogIn, resolveAppKey } from '@xylem/policy';
+import type { Share } from '@xylem/policy';
+import {
+  evaluatePolicy,
+  findShareDomain,
+  formatExpiry,
+  isAdmin,
+  requiresMfaToLogIn,
+  resolveAppKey,
+} from '@xylem/policy';
 import { DEFAULT_MAX_REMOVALS, measurePolicyShrinkage } from '@xylem/policy/review';
 import { AdminService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -32,6 +40,7 @@ import type { AccessFormServices } from './access-forms.ts';
 import { describeUnknownTarget } from './unknown-targets.ts';
 
 interface PolicyServices extends AccessFormServices {
+  readonly shares: { findByHost(host: string): Share | undefined };
   readonly apps: {
     review(app: admin.PutAppRequest, caller: Call, edit: admin.EditPolicyRequest): Promise<admin.EditPolicyResponse>;
   };
@@ -102,8 +111,16 @@ export const POLICY_OPERATIONS: readonly Operation<PolicyServices>[] = [
     route: 'GET /v1/policy/check',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: (asked, { activePolicy, store }) => {
+    handle: (asked, { activePolicy, shares, store }) => {
       const { policy } = activePolicy.rules;
+      const host = asked.app ?? `${asked.node}.${asked.leaf}`;
+      const share = shares.findByHost(host);
+      if (share !== undefined) {
+        const { leaf, node, port } = share;
+        return { ...checkPolicy(activePolicy, { ...asked, leaf, node, port, app: host }, share), app: host };
+      }
+      if (asked.app !== undefined && findShareDomain(policy, host) !== undefined)
+        throw notFoundError('invalid', `no share is running at ${JSON.stringify(host)}`);
       const app =
         resolveAppKey(policy.apps, asked.app ?? '') ??
         asked.app ??
@@ -128,7 +145,11 @@ export const POLICY_OPERATIONS: readonly Operation<PolicyServices>[] = [
 ];
 
 /** Evaluates a hypothetical dial against this replica's active policy. Throws a RegistryRequestError for invalid input. */
-function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyRequest): admin.CheckPolicyResponse {
+function checkPolicy(
+  activePolicy: ActivePolicy,
+  request: admin.CheckPolicyRequest,
+  share?: Share,
+): admin.CheckPolicyResponse {
   if (!activePolicy.known) throw new StoreDownError('the registry has not loaded the policy yet; try again');
   const { leaf, node, app } = request;
   const databasePort = activePolicy.decisions.findDatabasePort(request);
@@ -150,6 +171,12 @@ function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyReque
   if (activePolicy.isHeld && !isAdmin(activePolicy.rules.policy, user, [])) {
     const reason = `the store was rolled back, and ${user} is not admitted until that is accepted; see: xylem doctor`;
     return { allowed: false, rule: '', reason, version, logins: [], loginExpiries: [] };
+  }
+  if (share !== undefined) {
+    const policy = { ...activePolicy.rules.policy, shares: new Map([[leaf, share]]) };
+    const query = { user, leaf, node, port, app, groups: [...activePolicy.getUserGroups(user), ...groups] };
+    const { allowed, rule = '', reason } = evaluatePolicy(policy, { ...query, nowMs: Date.now() });
+    return { allowed, rule, reason, version, logins: [], loginExpiries: [] };
   }
   const question = { user, leaf, node, port, app, isListedNode: activePolicy.decisions.isAddressListedAsNode(request) };
   const { allowed, rule = '', reason, mfa, untilMs, reservedFor } = activePolicy.decisions.decide(question, groups);

@@ -40,7 +40,7 @@ import type { PolicyRecord, PolicyVersion } from '../../store/records/policy-rec
 import { decodeUser, getUserGroups, toPolicyUser } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 import { holdsObsoleteKeys } from '../publications/app-keys.ts';
-import { describeFallbacks, findHostConflict, listPublications, readApps } from './host-names.ts';
+import { describeFallbacks, findHostConflict, findSharingConflicts, listPublications, readApps } from './host-names.ts';
 import type { HostNameDeps } from './host-names.ts';
 import { findOldAppAgents } from './listed-nodes.ts';
 
@@ -146,6 +146,7 @@ export class PolicyStore {
       ...findRedactedHeaders(outcome.policy),
       ...opened.problems,
       ...(await this.#findHostConflicts(change)),
+      ...(await findSharingConflicts(this.#deps, read.record?.yaml ?? '', outcome.policy)),
     ];
     if (problems.length > 0) return { kind: 'invalid', problems };
     const publications = listPublications(users);

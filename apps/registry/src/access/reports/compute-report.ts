@@ -16,6 +16,7 @@ import { getUserGroups } from '../../store/records/user-record.ts';
 import type { FactChange } from './history-records.ts';
 import { listOpenIdApps, listPastApprovals, listPublications } from './past-grants.ts';
 import type { RecordedUser } from './past-grants.ts';
+import { listShares } from './past-shares.ts';
 import { buildTimeline, parsePolicyVersion } from './timeline.ts';
 import type { Timeline, UserVersion } from './timeline.ts';
 
@@ -94,6 +95,7 @@ export function* computeReport(
     const approved = yield* listPastApprovals({ policy, period }, recorded, timeline);
     const state = { period, policy, approved, users, sites: sites.filter((each) => overlaps(each.period, period)) };
     rows.push(yield* listAccess(state, question), yield* listPublications(state, recorded, question));
+    rows.push(yield* listShares(state, timeline, question));
     // A row for each user and app would dwarf a report on everyone.
     if (question.user !== undefined) rows.push(yield* listOpenIdApps(state, recorded, timeline, question));
     for (const name of yield* listUncertainRules(state, question)) uncertain.add(name);

@@ -1,7 +1,7 @@
 /**
  * Facts are the parts of the stored records that decide access. They hold no credentials, and most writes, such as
  * renewals, change no fact. A fact's key consists of a subject (`policy`, `user/alice`, `site/berlin`,
- * `request/<id>` or `openid/<host>`), a space, and the name of one part of that subject.
+ * `request/<id>`, `openid/<host>` or `share/<host>`), a space, and the name of one part of that subject.
  */
 import { isNetworkPattern, matchesNetworkPattern } from '@xylem/base';
 import { IDENTITIES_PREFIX, INVENTORY_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity } from '@xylem/pki';
@@ -18,6 +18,7 @@ import { addressReportSchema } from '../../machines/inventory/address-reports.ts
 import { MAX_NODES, decodeInventoryEntry } from '../../machines/inventory/inventory.ts';
 import { OPENID_CLIENTS_PREFIX } from '../../store/records/openid-records.ts';
 import { decodePolicyRecord } from '../../store/records/policy-record.ts';
+import { SHARES_PREFIX, decodeShareRecord } from '../../store/records/share-record.ts';
 import { jsonDecoder } from '../../store/collection.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
 import { decodeUser } from '../../store/records/user-record.ts';
@@ -90,6 +91,8 @@ export function readFacts(mirror: Mirror, key: string): readonly Fact[] {
   if (leaf !== undefined) return [[`site/${leaf} labels`, text]];
   const host = after(OPENID_CLIENTS_PREFIX);
   if (host !== undefined) return [[`openid/${host} client`, text && '{}']];
+  const share = after(SHARES_PREFIX)?.split('/').at(-1);
+  if (share !== undefined) return [[`share/${share} record`, encodeShareFact(text)]];
   const id = after(ACCESS_REQUESTS_PREFIX);
   return id === undefined ? [] : readRequestFacts(mirror, id);
 }
@@ -105,6 +108,13 @@ function readRequestFacts(mirror: Mirror, id: string): readonly Fact[] {
       record?.status === 'approved' && decodeAccessRequest(read(getOriginalId(record)))?.status !== 'revoked';
     return [`request/${each} record`, isApproved ? read(each) : undefined];
   });
+}
+
+/** The fact has the form of a record, without the key's hash and the fields that a renewal changes. */
+function encodeShareFact(text = ''): string | undefined {
+  const record = decodeShareRecord(text);
+  if (record === undefined || record.ended !== undefined) return undefined;
+  return JSON.stringify({ ...record, keyHash: record.keyHash && '', run: '', renewedAtMs: 0, loginAtMs: 0 });
 }
 
 function encodePolicyFact(text: string): string {

@@ -1,11 +1,12 @@
 /** Turns facts and their changes into versions of the policy, users, sites and requests. */
-import { HostIndex, readPolicy } from '@xylem/policy';
-import type { Policy } from '@xylem/policy';
+import { HostIndex, decodeShares, readPolicy } from '@xylem/policy';
+import type { Policy, Share } from '@xylem/policy';
 import { splitPeriod } from '@xylem/policy/report';
 import type { Period, ReportSite } from '@xylem/policy/report';
 import { decodeAccessRequest } from '../../store/records/access-request-record.ts';
 import type { AccessRequestRecord } from '../../store/records/access-request-record.ts';
 import { decodeLabelRecord } from '../../store/records/label-record.ts';
+import { decodeShareRecord } from '../../store/records/share-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 import { decodeAgentFact, decodePolicyFact, decodeUserFacts } from './facts.ts';
 import type { FactChange } from './history-records.ts';
@@ -22,6 +23,7 @@ export interface Timeline {
   readonly sites: readonly ReportSite[];
   readonly requests: readonly { readonly period: Period; readonly record: AccessRequestRecord }[];
   readonly openIdClients: readonly { readonly period: Period; readonly host: string }[];
+  readonly shares: readonly { readonly period: Period; readonly share: Share }[];
 }
 
 interface Version {
@@ -52,6 +54,7 @@ export function* buildTimeline(changes: readonly FactChange[], period: Period): 
     sites: [],
     requests: [],
     openIdClients: [],
+    shares: [],
   };
   for (const subject of [...bySubject.keys()].sort()) {
     const [kind, name = ''] = subject.split('/');
@@ -60,6 +63,9 @@ export function* buildTimeline(changes: readonly FactChange[], period: Period): 
       const request = kind === 'request' ? decodeAccessRequest(version.parts.get('record') ?? '') : undefined;
       if (policy !== undefined) timeline.policies.push({ ...policy, period: version.period });
       if (request !== undefined) timeline.requests.push({ record: request, period: version.period });
+      const record = kind === 'share' ? decodeShareRecord(version.parts.get('record') ?? '') : undefined;
+      for (const share of record ? decodeShares([record]).values() : [])
+        timeline.shares.push({ share, period: version.period });
       if (kind === 'user') timeline.users.push(...toUserVersions(version));
       if (kind === 'site') timeline.sites.push(toSite(name, version));
       if (kind === 'openid') timeline.openIdClients.push({ host: name, period: version.period });

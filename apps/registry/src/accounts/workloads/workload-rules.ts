@@ -20,6 +20,7 @@ import type { UserStore } from '../users/users.ts';
 import { checkClaimRequirements } from './workload-claims.ts';
 import { Collection } from '../../store/collection.ts';
 import { commitAudited, conflictError, planDeletion, planWrite } from '../../store/transaction.ts';
+import { assertNotShareSite } from '../../certificates/identities/reserved-sites.ts';
 
 export interface WorkloadRuleStoreDeps {
   readonly store: RegistryStore;
@@ -150,6 +151,7 @@ export class WorkloadRuleStore {
       );
     if (leaf !== '') {
       if (!isName(leaf)) throw invalidError('invalid site name', NAME_RULE);
+      assertNotShareSite(leaf);
       if (ttlSeconds !== 0) throw invalidError('a lifetime applies only to a service account', 'omit --ttl');
       const parsed = rejectInvalidLabels(() => parseLabels(labels));
       await checkTokenLabels(store, leaf, parsed);

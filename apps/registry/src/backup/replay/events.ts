@@ -88,6 +88,8 @@ const TOPICS = {
   'user.device-login': [],
   // A delegated login is fully described by its certificate, and ends together with its parent login.
   'user.delegated': [],
+  'share.started': [],
+  'share.ended': [],
   // Each change that `xylem apply` makes is logged as a separate event.
   'resources.applied': [],
 

@@ -17,6 +17,7 @@ export function getGroupEffect(policy: Policy, group: string): PolicyEffect {
   const isPrivileged =
     names(policy.admins) ||
     names(policy.auditors) ||
+    (policy.sharing ?? []).some(({ subjects }) => names(subjects)) ||
     policy.rules.some(({ requestable }) => names(requestable?.approvers));
   return combine(rules, isPrivileged, names(policy.requireMfa));
 }
@@ -49,9 +50,21 @@ export function listRestrictingGroups({ rules, requireMfa = [] }: Policy): reado
   return listGroups([...rules.filter(isRestrictingRule).flatMap((rule) => rule.subjects), ...requireMfa]);
 }
 
-export function listNamedGroups({ rules, admins, auditors = [], requireMfa = [] }: Policy): readonly string[] {
+export function listNamedGroups({
+  rules,
+  admins,
+  auditors = [],
+  requireMfa = [],
+  sharing = [],
+}: Policy): readonly string[] {
   const inRules = rules.flatMap(({ subjects, requestable }) => [...subjects, ...(requestable?.approvers ?? [])]);
-  return listGroups([...inRules, ...admins, ...auditors, ...requireMfa]);
+  return listGroups([
+    ...inRules,
+    ...admins,
+    ...auditors,
+    ...requireMfa,
+    ...sharing.flatMap(({ subjects }) => subjects),
+  ]);
 }
 
 /** Returns all of a user's groups. Expired single sign-on groups are included, because they still restrict access. */

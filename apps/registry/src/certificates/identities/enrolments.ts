@@ -41,6 +41,7 @@ import { isStoreUnwritable } from '../../store/registry-store.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { listPlannedLabels } from '../../store/records/label-record.ts';
 import { mergeTransactions, retryOnConflict } from '../../store/transaction.ts';
+import { assertNotShareSite } from './reserved-sites.ts';
 
 export interface EnrolmentResult {
   /** The identity path in the certificate, such as `leaf/berlin/agent/a1`. */
@@ -294,6 +295,7 @@ export class EnrolmentService {
     const { keyring, store, domain } = this.#deps;
     const identity = parseIdentity([`spiffe://${domain}/${grant.identity}`], domain);
     if (identity.kind === 'problem') throw new RegistryRequestError('invalid', 'invalid name', '');
+    if (identity.kind === 'agent') assertNotShareSite(identity.leaf);
     const ttlMs = grant.ttlMs ?? (identity.kind === 'user' ? this.#deps.userTtlMs : this.#deps.certificateTtlMs);
     await this.#waitPastRevocation(grant.identity);
     const { cut, buildLineage } = grant.succession ?? {};

@@ -40,6 +40,8 @@ const NEVER_REFUSED: ReadonlySet<AuditKind> = new Set([
   'user.mfa',
   'user.device-login',
   'user.delegated',
+  'share.started',
+  'share.ended',
   'user.ssh',
   'openid.authorized',
 ]);

@@ -19,6 +19,7 @@ export type SecurityPolicyFields = Pick<
   | 'appKeys'
   | 'passthroughHosts'
   | 'limitedPublications'
+  | 'shares'
   | 'appsWithOptions'
   | 'appPins'
   | 'http2'
@@ -174,6 +175,7 @@ function sameContent(a: wire.Security, b: wire.Security): boolean {
     a.distrustedRoots === b.distrustedRoots &&
     a.userLoginsDigest === b.userLoginsDigest &&
     a.selfSigned === b.selfSigned &&
+    a.shares === b.shares &&
     a.appsWithOptions === b.appsWithOptions &&
     serializeContent(a) === serializeContent(b)
   );

@@ -20,6 +20,7 @@ import { Collection } from '../../store/collection.ts';
 import { commitAudited, conflictError, mergeTransactions, planDeletion, planWrite } from '../../store/transaction.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import type { JoinTokenStore } from '../joining/join-tokens.ts';
+import { assertNotShareSite } from '../../certificates/identities/reserved-sites.ts';
 
 export interface FleetTokenOptions {
   /** A template such as `kiosk-{hostname}`, or the name of the shared leaf cluster. */
@@ -114,6 +115,7 @@ function validateOptions({ leaf, isShared, maxUses, ttlSeconds, ephemeralSeconds
       `the lifetime and the offline limit of a fleet token must be between 1 s and ${MAX_TTL_DAYS} days`,
       'choose a duration in that range',
     );
+  assertNotShareSite(leaf);
   if (isShared && !isName(leaf))
     throw invalidError(`invalid shared site name ${shown}`, 'use a name without placeholders, or omit --shared');
   if (!isShared && isName(leaf)) {

@@ -34,6 +34,7 @@ import {
 } from '../../store/transaction.ts';
 import type { RegistrySettings } from '../../config.ts';
 import type { CaService } from '../../certificates/ca/ca-service.ts';
+import { assertNotShareSite } from '../../certificates/identities/reserved-sites.ts';
 
 export interface JoinTokenOptions {
   readonly role: JoinRole;
@@ -221,6 +222,7 @@ function validateTokenOptions({ role, leaf, name, ttlSeconds, unattendedReturn, 
   const names = 'use 1 to 63 lowercase letters, digits or hyphens, with no hyphen at the start or end';
   if (role === 'agent' && leaf === '') throw invalid('an agent join token requires a valid site name', names);
   if (leaf !== '' && !isName(leaf)) throw invalid('invalid site name', names);
+  assertNotShareSite(leaf);
   if (role !== 'agent' && unattendedReturn === true)
     throw invalid('only agents can return unattended', 'omit --unattended-return');
   if (name !== '' && !isName(name)) throw invalid('invalid name', names);

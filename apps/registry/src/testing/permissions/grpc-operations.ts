@@ -160,6 +160,8 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   CreateAccessRequest: { allowedAs: ABSENT },
   ExtendAccessRequest: { allowedAs: ABSENT },
   DecideAccessRequest: { fields: () => ({ action: 'approve' }), allowedAs: ABSENT },
+  StartShare: { allowedAs: ABSENT },
+  EndShare: { allowedAs: ABSENT },
   Publish: { allowedAs: ABSENT },
   Unpublish: { fields: () => ({ at: '8080' }), allowedAs: ABSENT },
   CreatePublicationKey: [

@@ -13,6 +13,7 @@ import { compareRuleSets } from './compare-rules.ts';
 import type { AccessDifference } from './compare-rules.ts';
 import { DiffBudget, DiffBudgetError } from './regions.ts';
 import { sortByRisk } from './risk.ts';
+import { compareSharing } from './sharing.ts';
 
 export interface PolicyAccessChange extends AccessDifference {
   /** `everyone`, `group:NAME` or `user:NAME`. */
@@ -106,11 +107,11 @@ export function diffPolicyAccess(
 ): PolicyAccessDiff {
   const list = new ChangeList(affected);
   const comparer = new SubjectComparer([withRouteRules(policies[0]), withRouteRules(policies[1])], nowMs);
-  const subjects = policies.flatMap(({ admins, auditors = [], requireMfa = [], rules }) => [
+  const subjects = policies.flatMap(({ admins, auditors = [], requireMfa = [], sharing = [], rules }) => [
     ...admins,
     ...auditors,
     ...requireMfa,
-    ...rules.flatMap((rule) => rule.subjects),
+    ...[...sharing, ...rules].flatMap((each) => each.subjects),
   ]);
   const groups = [...new Set(subjects.filter(({ kind }) => kind === 'group').map(subjectKey))].sort();
   const names = new Set([
@@ -140,6 +141,7 @@ export function diffPolicyAccess(
       if (before !== after) list.add(subject, parents, [after === true ? setting.added : setting.removed]);
     }
   }
+  for (const { subject, keys, parents } of profiles) list.add(subject, parents, compareSharing(policies, keys));
   const [readersBefore, readers = ''] = policies.map(({ recordingRecipients = [] }) =>
     recordingRecipients.toSorted().join(', '),
   );

@@ -5,6 +5,7 @@ import * as z from 'zod';
 import { MAX_COLLECTED_PROBLEMS, PolicyDocument, mappingToEntries } from './document.ts';
 import type { YamlValue, PolicyProblem } from './document.ts';
 import { POLICY_LIMITS, formatSchemaIssue, policySchema } from './schema.ts';
+import { findSharingProblems } from './sharing-problems.ts';
 import { findStrayPorts, withStrayPorts } from './stray-ports.ts';
 import { pathInRule, subjectPathsInRule } from './warning-paths.ts';
 import type { PolicyWarning } from './warning-paths.ts';
@@ -102,7 +103,7 @@ function read(written: string, known: KnownNames | undefined, isNew: boolean): R
   problems.push(...duplicateNames(plain, document));
   problems.push(...omittedLabelValues(plain, document).slice(0, MAX_COLLECTED_PROBLEMS));
   if (isNew || !parsed.success) problems.push(...strayPortProblems(plain, document).slice(0, MAX_COLLECTED_PROBLEMS));
-  const checks = [findWildcardProblems, findRouteProblems];
+  const checks = [findWildcardProblems, findRouteProblems, findSharingProblems];
   for (const { path, message } of parsed.success && isNew ? checks.flatMap((find) => find(parsed.data)) : [])
     problems.push({ ...document.locate(path), message });
   if (problems.length > 0 || !parsed.success) return refuse(problems, document);

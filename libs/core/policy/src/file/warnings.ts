@@ -38,6 +38,7 @@ interface Place {
 }
 
 const ADMINS = listPlace('admins', ['admins']);
+const SHARING = listPlace('sharing', ['sharing']);
 const AUDITORS = listPlace('auditors', ['auditors']);
 
 /** Maximum number of warnings listed. The rest are only counted. */
@@ -87,6 +88,7 @@ function findUserPlaces(policy: Policy): ReadonlyMap<string, readonly Place[]> {
     subjects.flatMap((subject) => (subject.kind === 'user' ? [subject.user] : []));
   note(usersIn(policy.admins), ADMINS);
   note(usersIn(policy.auditors ?? []), AUDITORS);
+  for (const { subjects } of policy.sharing ?? []) note(usersIn(subjects), SHARING);
   for (const [group, members] of policy.groups) note(members, listPlace(`group ${group}`, ['groups', group]));
   for (const rule of policy.rules) note(usersIn(namedSubjects(rule)), rulePlace(rule));
   return mentions;
@@ -128,7 +130,7 @@ function removedUserWarnings(policy: Policy, removed: ReadonlySet<string>): read
 
 function generalWarnings(policy: Policy): readonly PolicyWarning[] {
   const warnings: PolicyWarning[] = [];
-  if (!policy.rules.some(({ effect }) => effect === 'allow'))
+  if (!policy.rules.some(({ effect }) => effect === 'allow') && policy.sharing === undefined)
     warnings.push({ message: 'the policy has no allow rules, so every connection is denied', paths: [] });
   if (policy.admins.length === 0) {
     const message = "the policy lists no admins, so only the registry's local administrator can make changes";
@@ -150,6 +152,7 @@ function subjectWarnings(policy: Policy, known: KnownNames | undefined): readonl
   };
   note(policy.admins, ADMINS);
   note(policy.auditors ?? [], AUDITORS);
+  for (const { subjects } of policy.sharing ?? []) note(subjects, SHARING);
   for (const rule of policy.rules) note(namedSubjects(rule), rulePlace(rule));
   const users = new Set([...policy.groups.values()].flat());
   for (const user of [...(known?.users ?? []), ...(known?.removedUsers ?? [])]) users.add(user);

@@ -22,7 +22,7 @@ import {
 } from './explain.ts';
 import { findRequestableRules } from './requests.ts';
 import { findCandidateRules } from './rule-index.ts';
-import { toShareKeyLocation } from './shares.ts';
+import { findShareDomain, isShareSite, toShareKeyLocation } from './shares.ts';
 import type {
   MfaRequirement,
   PolicyDecision,
@@ -243,6 +243,7 @@ function buildDecision(
     recordedBy: undefined,
     ...(requestable && { requestable }),
     get reason() {
+      if (isShareSite(query.leaf)) return `only its owner and those whom the owner names can open a share`;
       const rules = policy.rules.filter((rule) => matchesRuleLabels(policy, rule, query));
       const active = rules.filter((rule) => isActive(rule, query));
       return (
@@ -345,7 +346,7 @@ export function mayPublish(policy: Policy, query: PolicyQuery, at: number | stri
       isUpstream && isAdmin(policy, query.user, query.groups) && admitsVisitors(policy, { ...query, app: appHost })
     );
   }
-  const isTaken = typeof at === 'string' && resolveAppKey(apps, at) !== undefined;
+  const isTaken = typeof at === 'string' && (resolveAppKey(apps, at) ?? findShareDomain(policy, at)) !== undefined;
   return !isTaken && allowedPublishLocations(policy, query).some((place) => matchesPublishLocation(place, at));
 }
 

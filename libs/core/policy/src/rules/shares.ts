@@ -25,7 +25,9 @@ export function findShareDomain({ sharing }: Pick<Policy, 'sharing'>, host: stri
 }
 
 /** Returns the ways in which a share admits others than its owner. */
-export function listShareWays(share: Pick<Share, 'audience' | 'keyHash' | 'isPublic'>): readonly SharingWay[] {
+export function listShareWays(
+  share: Pick<Share, 'keyHash' | 'isPublic'> & { readonly audience: readonly unknown[] },
+): readonly SharingWay[] {
   return [
     ...(share.audience.length > 0 ? (['users'] as const) : []),
     ...(share.keyHash === undefined ? [] : (['key'] as const)),

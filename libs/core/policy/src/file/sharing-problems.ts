@@ -1,0 +1,22 @@
+/** Finds the apps of a policy that conflict with shares. */
+import { findShareDomain, isShareSite, SHARE_SITE_PREFIX } from '../rules/shares.ts';
+import type { Policy, WebApp } from '../rules/types.ts';
+
+export function findSharingProblems(policy: Policy): readonly { path: readonly PropertyKey[]; message: string }[] {
+  return [...(policy.apps ?? [])].flatMap(([host, app], index) => {
+    const message = findConflict(policy, host, app);
+    return message === undefined ? [] : { path: ['apps', index], message };
+  });
+}
+
+function findConflict(policy: Policy, host: string, app: WebApp): string | undefined {
+  const domain = findShareDomain(policy, host);
+  if (domain !== undefined)
+    return `the app ${host} overlaps ${domain}, whose names "sharing" reserves for shares; give shares a domain of their own`;
+  if ([app, ...(app.options?.routes ?? [])].some(({ leaf }) => isShareSite(leaf)))
+    return `the app ${host} leads to a share; site names that start with ${SHARE_SITE_PREFIX} are reserved`;
+  const cookieDomain = app.options?.cookieDomain;
+  const exposed = cookieDomain && policy.sharing?.find((entry) => `.${entry.domain}`.endsWith(`.${cookieDomain}`));
+  if (!exposed) return undefined;
+  return `the app ${host} sets cookies for ${cookieDomain}, which browsers would send to every share under ${exposed.domain}; give shares a domain outside it`;
+}
