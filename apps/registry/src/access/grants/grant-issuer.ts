@@ -9,7 +9,7 @@ import { publicationLoginId } from '@xylem/api';
 import type { AccessToken, StatementSigner, StatementVerifier, VerifiedStatement } from '@xylem/pki/statements';
 import type { registry as wire } from '@xylem/wire/registry';
 import { keyFingerprint } from '@xylem/pki';
-import { readsRuleRequirements } from '@xylem/policy';
+import { readsRuleRequirements, findUpstream, findSharedAppHost } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
 import type { LoginStore } from '../../accounts/login/login-records.ts';
 import type { MfaSessionStore } from '../../accounts/mfa/mfa-sessions.ts';
@@ -139,7 +139,7 @@ export class GrantIssuer {
       throw new StatusError(Status.INVALID_ARGUMENT, 'the root proxy sent a missing or invalid signing key');
     }
     await this.#assertReady();
-    if (published !== '') return this.#signPublishedSession(published, key, proxy);
+    if (published !== '') return this.#signPublishedSession(request, proxy);
     const cookieApp = request.isFromCookie === true ? this.#deps.findApp(app) : undefined;
     const token = await this.#verifyAccessToken(accessToken, cookieApp?.signInTtlMs);
     const { content, issuedAtMs: loginAtMs, expiresAtMs } = token;
@@ -148,7 +148,8 @@ export class GrantIssuer {
     const untilMs = await this.extendLogin(token, app, cookieApp?.signInTtlMs);
     const nowMs = Date.now();
     // Once the login has expired, agents accept the session only for the app's upstream.
-    const only = cookieApp && expiresAtMs - nowMs < MIN_SESSION_MS ? { only: formatTarget(cookieApp) } : undefined;
+    const upstream = findUpstream(cookieApp, request.upstream) ?? cookieApp;
+    const only = upstream && expiresAtMs - nowMs < MIN_SESSION_MS ? { only: formatTarget(upstream) } : undefined;
     const accessMs = app === '' ? Infinity : Math.max(MIN_SESSION_MS, this.#deps.findAppAccessEnd(user, app) - nowMs);
     const validMs = Math.floor(Math.min(MAX_SESSION_LIFETIME_MS, accessMs, (only ? untilMs : expiresAtMs) - nowMs));
     if (validMs < MIN_SESSION_MS) throw denied('the access token has expired');
@@ -195,12 +196,16 @@ export class GrantIssuer {
   }
 
   /** Signs a session for anonymous clients of a published service. */
-  #signPublishedSession(at: string, key: Buffer, proxy: string): wire.GetSessionResponse {
+  #signPublishedSession(
+    { published: at, key, upstream }: wire.GetSessionRequest,
+    proxy: string,
+  ): wire.GetSessionResponse {
     const one = this.#deps.published(at);
     if (one === undefined) throw denied(`nothing is published at ${at}`);
     const { user } = one;
     const loginAtMs = Math.max(one.loginAtMs, this.#deps.leafPolicies.findCutoffMs(user));
-    const session = { user, proxy, login: publicationLoginId(at), loginAtMs, key, only: formatTarget(one) };
+    const target = findUpstream(this.#deps.findApp(findSharedAppHost(at) ?? ''), upstream) ?? one;
+    const session = { user, proxy, login: publicationLoginId(at), loginAtMs, key, only: formatTarget(target) };
     const validMs = MAX_SESSION_LIFETIME_MS;
     return { statement: this.#deps.signer.session(session, validMs), validMs, assertion: '' };
   }

@@ -1,6 +1,4 @@
 import { createHash, randomBytes } from 'node:crypto';
-import { formatTarget } from '@xylem/base';
-import type { Target } from '@xylem/base';
 import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
@@ -17,7 +15,6 @@ import {
   describeLosses,
   displacesPublication,
   findBlankPolicyProblem,
-  findSharedAppHost,
 } from '@xylem/policy';
 import type { AppsChange, KnownNames, Policy } from '@xylem/policy';
 import { reviewOpenedPorts } from './opened-ports.ts';
