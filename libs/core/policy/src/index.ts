@@ -124,7 +124,7 @@ export {
 } from './rules/requests.ts';
 export type { PolicyUser } from './rules/requests.ts';
 export { findLeafRules, slicePolicyForLeaf, mergeGroupMembers } from './rules/rule-index.ts';
-export { decodeShares, encodeShare } from './file/sharing.ts';
+export { decodeShares, encodeShare, parseShareDomain } from './file/sharing.ts';
 export {
   findShareDomain,
   isShareSite,
@@ -136,6 +136,7 @@ export {
   toShareRule,
 } from './rules/shares.ts';
 export { listSharingDomains } from './rules/sharing.ts';
+export { SHARING_WAYS } from './rules/types.ts';
 export { listPortBoundLogins } from './rules/ssh-ports.ts';
 export type { ReportedPorts } from './rules/ssh-ports.ts';
 export { listSubjectUses } from './rules/subject-roles.ts';

@@ -1,4 +1,4 @@
-/** `xylem policy grant`, `revoke`, `role` and `ls`, which work on single entries of the policy. */
+/** `xylem policy grant`, `revoke`, `role`, `sharing` and `ls`, which work on single entries of the policy. */
 import { escapeUnprintable } from '@xylem/base';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
@@ -29,7 +29,17 @@ interface GrantFlags {
   readonly name?: string;
 }
 
-type Edit = Partial<Pick<admin.EditPolicyRequest, 'grant' | 'grantOnRequest' | 'revoke' | 'role'>>;
+type Edit = Partial<Pick<admin.EditPolicyRequest, 'grant' | 'grantOnRequest' | 'revoke' | 'role' | 'sharing'>>;
+
+const SHARING_HELP = `
+<ways> says whom a share may admit besides its owner. Separate several with commas:
+  users    colleagues, after their sign-in (xylem share --to)
+  key      whoever has its key (xylem share --key)
+  public   anyone (xylem share --public)
+Or write self to allow shares only for their owner, or none to take sharing away.
+
+Example:
+  xylem policy sharing group:dev share.example users,key`;
 
 export function addPolicyEditCommands(policy: Command, terminal: Terminal): void {
   const addEdit = (usage: string, description: string): Command =>
@@ -66,6 +76,12 @@ export function addPolicyEditCommands(policy: Command, terminal: Terminal): void
     .action((subject: string, role: string, { force = false }: { force?: boolean }, self: Command) =>
       editPolicy({ role: { subject, role, force } }, self, terminal),
     );
+  addEdit('sharing <who> <domain> <ways>', 'let a user, group:NAME or everyone share local ports under a domain')
+    .addHelpText('after', SHARING_HELP)
+    .action((subject: string, domain: string, text: string, _flags: object, self: Command) => {
+      const ways = text === 'self' || text === 'none' ? [] : text.split(',');
+      return editPolicy({ sharing: { subject, domain, ways, remove: text === 'none' } }, self, terminal);
+    });
 }
 
 function readGrant(subject: string, flags: GrantFlags): Edit {
@@ -118,11 +134,11 @@ async function listEntries({ channel, deadlineMs }: Registry, json: boolean): Pr
   if (outline === undefined)
     throw new CommandError(STATUS.failed, 'this release cannot read the policy; see: xylem policy get');
   const entries = outline.uses
-    .map(({ subject, role, rule }) => ({
+    .map(({ subject, role, rule, sharing }) => ({
       subject: formatSubject(subject),
       effect: role,
       rule: rule?.name ?? '',
-      scope: rule ? describeScope(rule) : '',
+      scope: rule ? describeScope(rule) : sharing ? `under ${sharing.domain}: ${sharing.ways.join() || 'self'}` : '',
     }))
     .sort((a, b) => a.subject.localeCompare(b.subject));
   if (json) return formatJsonOutput({ version: Number(version), entries });

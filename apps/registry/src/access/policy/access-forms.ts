@@ -1,4 +1,4 @@
-/** Grants access, revokes it and assigns roles, and reports who gains and loses by it. */
+/** Grants access, revokes it, assigns roles and allows sharing, and reports who gains and loses by it. */
 import { isAdmin, mayAudit, parseRuleSubject, readPolicy } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import { RegistryRequestError } from '@xylem/operations/errors';
@@ -12,6 +12,7 @@ import type { ActivePolicy } from './active-policy.ts';
 import { editPolicyText } from './policy-editor.ts';
 import type { PolicyEditServices } from './policy-editor.ts';
 import { grantAccess, revokeAccess, setRole } from './rule-edits.ts';
+import { setSharing } from './sharing-edits.ts';
 import { listJoinedSites } from '../../machines/inventory/joined-agents.ts';
 import { describeUnknownTarget } from './unknown-targets.ts';
 
@@ -64,19 +65,20 @@ export async function editAccess(
 export function applyEdit(
   text: YamlText,
   state: AccessState,
-  { grant, grantOnRequest, revoke, role }: admin.EditPolicyRequest,
+  { grant, grantOnRequest, revoke, role, sharing }: admin.EditPolicyRequest,
 ): YamlText {
-  if ([grant, grantOnRequest, revoke, role].filter(Boolean).length === 1) {
+  if ([grant, grantOnRequest, revoke, role, sharing].filter(Boolean).length === 1) {
     if (grant) return grantAccess(text, state.policy, checkSubject(grant, state));
     if (revoke) return revokeAccess(text, state.policy, revoke);
     if (role) return setRole(text, role.role === 'none' ? role : checkSubject(role, state));
+    if (sharing) return setSharing(text, sharing.remove ? sharing : checkSubject(sharing, state));
     if (grantOnRequest?.grant) {
       const approvers = grantOnRequest.approvers.map((subject) => checkSubject({ subject }, state).subject);
       const requestable = { approvers, maxDuration: grantOnRequest.maxDuration };
       return grantAccess(text, state.policy, checkSubject(grantOnRequest.grant, state), requestable);
     }
   }
-  throw new RegistryRequestError('invalid', 'set exactly one of grant, grantOnRequest.grant, revoke and role');
+  throw new RegistryRequestError('invalid', 'set exactly one of grant, grantOnRequest.grant, revoke, role and sharing');
 }
 
 /** A bare name means a user, so the name of a group would give its members nothing, and a future user everything. */

@@ -88,8 +88,11 @@ export const POLICY_OPERATIONS: readonly Operation<PolicyServices>[] = [
     rateLimit: { perSecond: 0.5, burst: 60 },
     handle: ({ app, ...request }, context) => {
       if (app === undefined) return editAccess(request, context, context.actor);
-      if ((request.grant ?? request.grantOnRequest ?? request.revoke ?? request.role) !== undefined)
-        throw new RegistryRequestError('invalid', 'set exactly one of grant, grantOnRequest, revoke, role and app');
+      if ((request.grant ?? request.grantOnRequest ?? request.revoke ?? request.role ?? request.sharing) !== undefined)
+        throw new RegistryRequestError(
+          'invalid',
+          'set exactly one of grant, grantOnRequest, revoke, role, sharing and app',
+        );
       return context.apps.review(app, context, request);
     },
   }),

@@ -139,11 +139,11 @@ export function setRole(text: YamlText, { subject, role }: admin.PolicyRole): Ya
   return edited;
 }
 
-function listItems(text: YamlText, path: readonly (string | number)[]): readonly unknown[] {
+export function listItems(text: YamlText, path: readonly (string | number)[]): readonly unknown[] {
   return [text.get(path) ?? []].flat();
 }
 
-function listOthers(text: YamlText, path: readonly (string | number)[], subject: string): readonly unknown[] {
+export function listOthers(text: YamlText, path: readonly (string | number)[], subject: string): readonly unknown[] {
   return listItems(text, path).filter((each) => normalizeSubject(each) !== normalizeSubject(subject));
 }
 
