@@ -16,7 +16,7 @@ import { buildBackup } from '../../backup/take.ts';
 import { SHARES_PREFIX } from '../../store/records/share-record.ts';
 import { newCertificateRequest, openPermissionBench, secretOf } from '../../testing/permissions/callers.ts';
 import { grpcRows } from '../../testing/permissions/grpc-operations.ts';
-import { jsonRows } from '../../testing/permissions/json-operations.ts';
+import { JSON_REQUESTS } from '../../testing/permissions/json-operations.ts';
 import { RegistryWire, callOnce } from '../../testing/permissions/wire.ts';
 import { ProxyClient } from '../../testing/proxy-client.ts';
 import { changeRecords, openUserBench } from '../../testing/user-bench.ts';
@@ -76,9 +76,13 @@ test("a share gets its login's lifetime, and a leaf policy and sessions for itse
 
   const proxy = new RegistryWire(t, bench.registry).channel(tls, 'direct');
   const getPolicy = (leaf: string) =>
-    proxy.unary(RegistryService.getLeafPolicy, { leaf, capabilities: [...CAPABILITIES] }, WAIT_MS);
+    proxy.unary(
+      RegistryService.getLeafPolicy,
+      wire.GetLeafPolicyRequest.fromPartial({ leaf, capabilities: { names: [...CAPABILITIES] } }),
+      WAIT_MS,
+    );
   const verifier = new StatementVerifier({ domain: 'xylem.internal', trust: () => tls.ca });
-  const { policy } = (await verifier.leafPolicy((await getPolicy(share.leaf)).statement, share.leaf)).content;
+  const { policy } = (await verifier.leafPolicy((await getPolicy(share.leaf)).statement)).content;
   assert.deepEqual([policy.rules, policy.shares.get(share.leaf).host], [[], share.host]);
 
   const key = generateKeyPairSync('ec', { namedCurve: 'P-256' }).publicKey.export({ type: 'spki', format: 'der' });
@@ -248,12 +252,17 @@ test("a share's certificate can do no more at a registry than an anonymous clien
   );
   const share = { ...anonymous, name: 'share', tls: { ...owner.tls, cert, key: key.reveal() } };
   const withShare = { ...bench, callers: [...bench.callers, share] };
-  const expectRefusal = (error: Error): void => assert.match(error.message, /requires a user certificate/);
   const gained: string[] = [];
-  for (const { operation, attempt } of [...grpcRows(withShare), ...jsonRows(withShare)])
-    if ((await attempt(share).catch(expectRefusal)) && !(await attempt(anonymous))) gained.push(operation);
+  for (const { operation, attempt } of grpcRows(withShare))
+    if ((await attempt(share)) && !(await attempt(anonymous))) gained.push(operation);
   assert.deepEqual(
     gained.filter((operation) => !/^grpc\.(health|reflection)/.test(operation)),
     [],
   );
+  for (const { path, body } of JSON_REQUESTS) {
+    const sent = await body?.(share, bench);
+    if (sent === undefined || !('signature' in sent)) continue;
+    const answer = await bench.wire.json(path, sent);
+    assert.match(String(answer.body['error']), /requires an? \w+ certificate|only |cannot be renewed/, path);
+  }
 });

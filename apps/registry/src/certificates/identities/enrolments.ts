@@ -133,7 +133,8 @@ export class EnrolmentService {
     address: string,
   ): Promise<EnrolmentResult> {
     const { store, domain, absenceMs, returns, now } = this.#deps;
-    if (isLogin(certificate.identity)) {
+    // A renewed certificate of a share would outlive the login from which it was issued.
+    if (isLogin(certificate.identity) || certificate.identity.kind === 'share') {
       throw new RegistryRequestError('invalid', 'user certificates cannot be renewed', 'log in again: xylem login');
     }
     const name = formatIdentityPath(certificate.identity, domain);
