@@ -23,7 +23,8 @@ export { parseRecordingRecipient as parseAgeRecipient } from './file/recordings.
 export { HIDDEN_HEADER_VALUE, findRedactedHeaders, redactPolicyText, replaceHeaderValues } from './file/redaction.ts';
 export type { RequestHeader } from './file/redaction.ts';
 export { POLICY_LIMITS, ruleSchema, toRecordedTarget } from './file/schema.ts';
-export { withoutPlainIdentityHeaders } from './file/stored-text.ts';
+export { toStoredText } from './file/stored-text.ts';
+export { parseUntil } from './file/temporary.ts';
 export { applyTextEdits } from './file/text-edits.ts';
 export {
   MAX_CHECKED_UPSTREAMS,

@@ -1,5 +1,5 @@
 import { AUTHORITY_PREFIX } from '@xylem/pki';
-import { withoutPlainIdentityHeaders } from '@xylem/policy';
+import { toStoredText } from '@xylem/policy';
 import * as z from 'zod';
 import { jsonDecoder } from '../collection.ts';
 import { withOriginalText } from './migration/policy-rewrites.ts';
@@ -45,8 +45,8 @@ export function policyTextKey(text: string): string {
 }
 
 export function encodePolicyRecord(record: PolicyRecord): string {
-  const { yaml, undo } = withoutPlainIdentityHeaders(record.yaml);
-  return JSON.stringify({ ...record, yaml, ...(undo.length > 0 && { identityUndo: undo }) });
+  const { yaml, undo } = toStoredText(record.yaml);
+  return JSON.stringify({ ...record, yaml, ...(undo.length > 0 && { laterSyntaxUndo: undo }) });
 }
 
 export const decodePolicyRecord = jsonDecoder<PolicyRecord>(withOriginalText.pipe(policyRecord));

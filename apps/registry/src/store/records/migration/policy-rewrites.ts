@@ -14,7 +14,7 @@ const UNDO_FIELDS = [
   'rolesUndo',
   'appsUndo',
   'clientsUndo',
-  'identityUndo',
+  'laterSyntaxUndo',
 ];
 
 const edits = z.array(z.tuple([z.int().nonnegative(), z.int().nonnegative(), z.string()])).default([]);
