@@ -20,6 +20,7 @@ import type { UsersAndPolicy } from './open-users-and-policy.ts';
 import type { RegistryServices } from './api/services.ts';
 import { HOLD_KEY } from './backup/original.ts';
 import { OwnLog } from './backup/own-log.ts';
+import { takeTurns } from './certificates/web/acme/publisher-shares.ts';
 import { AcmeRenewer } from './certificates/web/acme/renewer.ts';
 import { SUPPLIED_CERTIFICATES_PREFIX, SuppliedCertificates } from './certificates/web/supplied.ts';
 import { encodeAcmeStatus, observeAcme } from './certificates/web/acme/status.ts';
@@ -380,10 +381,11 @@ function openUpdates(
 function listAppHosts({ rules, servedPublications }: ActivePolicy): readonly string[] {
   return [
     ...(rules.policy.apps?.keys() ?? []),
-    ...servedPublications
-      .filter(({ at, passthrough }) => (parsePort(at) ?? findSharedAppHost(at) ?? passthrough) === undefined)
-      .map(({ at }) => at)
-      .toReversed(),
+    ...takeTurns(
+      servedPublications
+        .filter(({ at, passthrough }) => (parsePort(at) ?? findSharedAppHost(at) ?? passthrough) === undefined)
+        .toReversed(),
+    ),
   ];
 }
 
@@ -415,7 +417,7 @@ async function openSelfSigned(
 
 function startAcme(
   { settings, telemetry: { log, metrics }, closers }: Context,
-  { caService, replica, activePolicy }: CoreServices,
+  { caService, replica, activePolicy, publications }: CoreServices,
   supplied: SuppliedCertificates,
   openIdClients: OpenIdClients,
 ): AcmeRenewer | undefined {
@@ -428,6 +430,12 @@ function startAcme(
     earlierNames: () => openIdClients.listIssuerHosts(),
     // A certificate for a wildcard needs a DNS challenge.
     apps: () => listAppHosts(activePolicy).filter((host) => !isWildcard(host)),
+    publishers: () =>
+      new Map(
+        activePolicy.servedPublications.flatMap(({ at, user }) =>
+          activePolicy.rules.policy.apps?.has(at) ? [] : [[at, user]],
+        ),
+      ),
     excludedNames: () => activePolicy.servedPublications.flatMap(({ at, passthrough }) => (passthrough ? at : [])),
     store: caService.store,
     hasRootProxy: () => replica.status().sessions.length > 0,
@@ -444,6 +452,7 @@ function startAcme(
       if (keys?.some((key) => key.startsWith(SUPPLIED_CERTIFICATES_PREFIX)) !== false) certificates.checkNames();
     }),
   );
+  publications.certificates = certificates;
   observeAcme(metrics, certificates);
   certificates.start();
   return certificates;

@@ -115,6 +115,7 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
         ...keys,
         ...(one.passthrough && { passthrough: true }),
         ...(one.sources && { sources: one.sources }),
+        ...(one.untilMs && { untilMs: one.untilMs }),
       },
       one.id,
     );

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { listFirst } from '@xylem/base';
 import { PUBLIC_KEY_NAME } from '@xylem/api';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import { findSharedAppHost, displacesPublication } from '@xylem/policy';
+import { findSharedAppHost, formatExpiry, displacesPublication } from '@xylem/policy';
 import { DEFAULT_MAX_REMOVALS, measurePolicyShrinkage } from '@xylem/policy/review';
 import { isDisabledByScim } from '../accounts/scim/records.ts';
 import { outlastsFiles } from '../accounts/users/disabling.ts';
@@ -161,11 +161,12 @@ class Planner {
       return this.#report(source, `${name} is a ${before.kind} and cannot become a ${kind}; remove it first`);
     if (resource.kind === 'Publication' && !this.#mayPublish(resource.user, name, source)) return;
     if (resource.kind === 'Publication' && !this.#checkSources(resource, before, source)) return;
+    if (resource.kind === 'Publication' && !this.#checkEnd(resource, before, source)) return;
     const isInactive = resource.kind === 'User' && before === undefined && this.#deployment.inactiveNames.has(name);
     if (isInactive) this.warnings.push(`${name} is created disabled, because SCIM has deactivated or deleted them`);
     const after =
       resource.kind === 'Publication'
-        ? this.#keepExistingKeys(keepPassthrough(keepSources(resource, before), before), before)
+        ? this.#keepExistingKeys(keepPassthrough(keepLimits(resource, before), before), before)
         : keepEmail(this.#fillDefaults(isInactive ? { ...resource, disabled: true } : resource, deployed), before);
     // Do not create a shared app's publication. It exists only to hold keys, which files cannot create.
     if (kind === 'Publication' && before === undefined && findSharedAppHost(name) !== undefined) return;
@@ -337,6 +338,23 @@ class Planner {
     return false;
   }
 
+  /** An expired publication is only a warning, so that its end never blocks the next run. */
+  #checkEnd({ name, untilMs }: PublicationResource, before: Resource | undefined, source: Source): boolean {
+    const current = before?.kind === 'Publication' ? before.untilMs : undefined;
+    if (untilMs === undefined && current !== undefined)
+      this.warnings.push(`${name} still ends at ${formatExpiry(current)}; add until with that time, or until: never`);
+    if (untilMs === undefined) return true;
+    if (findSharedAppHost(name) !== undefined) {
+      this.#report(source, `Publication ${name}: only the keys of an app expire; remove until`);
+      return false;
+    }
+    if (untilMs > Date.now()) return true;
+    this.warnings.push(
+      `${name} is not published, because it ended at ${formatExpiry(untilMs)}; delete it from the files`,
+    );
+    return before !== undefined;
+  }
+
   /**
    * Restricts the declared keys to existing keys. Files can require and revoke keys, but cannot create a key, change
    * its target, or make its host public.
@@ -441,8 +459,10 @@ function keepPassthrough(
   return isOn ? { ...wanted, passthrough: true } : wanted;
 }
 
-function keepSources(wanted: PublicationResource, before: Resource | undefined): PublicationResource {
-  return withSources(wanted, wanted.sources ?? (before?.kind === 'Publication' ? before.sources : undefined));
+function keepLimits(resource: PublicationResource, before: Resource | undefined): PublicationResource {
+  const earlier = before?.kind === 'Publication' ? before : undefined;
+  const { untilMs = earlier?.untilMs ?? Infinity, ...wanted } = resource;
+  return withSources(untilMs === Infinity ? wanted : { ...wanted, untilMs }, wanted.sources ?? earlier?.sources);
 }
 
 /** Keeps a user's address if the file has no `email`, as files written for earlier releases do not. */

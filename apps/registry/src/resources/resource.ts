@@ -47,6 +47,8 @@ export interface PublicationResource {
   readonly passthrough?: boolean | undefined;
   /** The networks from which clients may connect. In a file, undefined keeps the limit, and an empty list removes it. */
   readonly sources?: readonly string[] | undefined;
+  /** When the publication ends, in Unix milliseconds. In a file, undefined keeps the end, and Infinity removes it. */
+  readonly untilMs?: number | undefined;
 }
 
 /** The OpenID client of the app `name`. Files cannot create a secret, so they never restore a replaced one. */

@@ -1,7 +1,7 @@
 /** Describes a plan to the person who reviews it: the changed fields, who gains and loses access, and likely mistakes. */
 import { parsePort, suggest } from '@xylem/base';
 import { lineDiff } from '@xylem/base/line-diff';
-import { findShareDomain, isAdmin, mayPublish, readPolicy, resolveAppKey } from '@xylem/policy';
+import { findShareDomain, formatExpiry, isAdmin, mayPublish, readPolicy, resolveAppKey } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import { decodeSiteLabels } from '@xylem/policy/labels';
 import type { SiteLabelMap } from '@xylem/policy/labels';
@@ -130,7 +130,8 @@ function describeGrantee(resource: Resource | undefined): string {
 function listGrants(resource: Resource | undefined): Set<string> {
   if (resource?.kind === 'Publication') {
     const access = `${resource.to} at ${resource.name}${resource.passthrough === true ? ' with TLS passthrough' : ''}`;
-    const ways = resource.keys?.map((key) => `${access} with the key ${key}`) ?? [access];
+    const end = resource.untilMs === undefined ? '' : ` until ${formatExpiry(resource.untilMs)}`;
+    const ways = resource.keys?.map((key) => `${access} with the key ${key}${end}`) ?? [access + end];
     return new Set(ways.flatMap((way) => resource.sources?.map((network) => `${way} from ${network}`) ?? way));
   }
   if (resource?.kind === 'WorkloadRule')

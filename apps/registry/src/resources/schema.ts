@@ -11,6 +11,7 @@ import {
   quote,
 } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
+import { parseUntil } from '@xylem/policy';
 import { LabelError, formatLabels, parseLabelKey, parseLabels } from '@xylem/policy/labels';
 import * as z from 'zod';
 import { readAppHost } from '../access/policy/host-names.ts';
@@ -141,6 +142,12 @@ const siteLabels = z.strictObject({ name: shortName, labels, nodes: mapping(labe
   }),
 );
 
+function readEnd(written: string): number {
+  if (written === 'never') return Infinity;
+  const end = parseUntil(written);
+  return end.ok ? end.value : reject(`${end.why}, or never`);
+}
+
 const publication = z
   .strictObject({
     name: text.max(100, 'expected a port, or a host name of at most 100 characters').transform(canonicalPlace),
@@ -150,6 +157,7 @@ const publication = z
       .union([text.transform((one) => [one]), z.array(text)], 'expected a list of networks, or any')
       .transform(checked(parseSources))
       .optional(),
+    until: text.transform(checked(readEnd)).optional(),
     to: text.transform(checked((to) => formatTarget(parsePublishedTarget(to)))),
     keys: z
       .preprocess(
@@ -158,7 +166,11 @@ const publication = z
       )
       .optional(),
   })
-  .transform((fields): Resource => ({ kind: 'Publication', ...fields }));
+  .transform(({ until, ...fields }): Resource => ({
+    kind: 'Publication',
+    ...fields,
+    ...(until && { untilMs: until }),
+  }));
 
 const openIdClient = z
   .strictObject({

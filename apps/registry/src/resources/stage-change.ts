@@ -297,7 +297,7 @@ class ResourceWriter {
     for (const change of changes) await store.update(name, change, this.#actor);
   }
 
-  async #publish({ name: at, user, to, keys, passthrough, sources }: PublicationResource): Promise<void> {
+  async #publish({ name: at, user, to, keys, passthrough, sources, untilMs }: PublicationResource): Promise<void> {
     const { leaf, node, port } = parsePublishedTarget(to);
     checkPublishLocation(findSharedAppHost(at) ?? at, port);
     if (keys !== undefined) assertSupportsKeys(at);
@@ -310,10 +310,19 @@ class ResourceWriter {
       const earlier = own.find((each) => each.at === at);
       if (earlier?.keys !== undefined && formatTarget(earlier) === to) {
         const kept = earlier.keys.filter(({ name }) => keys?.includes(name) ?? true);
-        return [...others, withSources({ ...earlier, keys: kept }, sources)];
+        return [...others, withSources({ ...earlier, keys: kept, untilMs }, sources)];
       }
       const restriction = (keys ?? earlier?.keys) ? { keys: [] } : passthrough === true && { passthrough };
-      const added = { at, leaf, node, port, sinceMs, ...restriction, ...(sources && { sources: [...sources] }) };
+      const added = {
+        at,
+        leaf,
+        node,
+        port,
+        sinceMs,
+        untilMs,
+        ...restriction,
+        ...(sources && { sources: [...sources] }),
+      };
       if (others.length < MAX_PUBLISHED) return [...others, added];
       throw new RegistryRequestError('invalid', `a user can have at most ${MAX_PUBLISHED} publications`, 'remove one');
     });

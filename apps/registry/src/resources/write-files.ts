@@ -1,5 +1,5 @@
 /** Writes resources in the format that `readResourceFiles` reads. */
-import { formatAccessDuration } from '@xylem/policy';
+import { formatAccessDuration, formatExpiry } from '@xylem/policy';
 import { parseLabels } from '@xylem/policy/labels';
 import { stringify } from 'yaml';
 import { createPacer } from '../store/pacer.ts';
@@ -74,8 +74,8 @@ function listAllFields(resource: Resource): object {
     case 'OpenIdClient':
       return { redirectUris: resource.redirectUris, noSecret: resource.noSecret || undefined };
     case 'Publication': {
-      const { user, to, keys, passthrough, sources } = resource;
-      return { user, to, keys, passthrough, sources };
+      const { user, to, keys, passthrough, sources, untilMs } = resource;
+      return { user, to, keys, passthrough, sources, until: untilMs && formatExpiry(untilMs) };
     }
   }
 }

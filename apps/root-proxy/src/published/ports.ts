@@ -65,10 +65,7 @@ export class PublishedPorts {
     if (this.#closed) return;
     for (const [at, { publication, close }] of [...this.#open]) {
       const current = published.get(at);
-      if (
-        isDeepStrictEqual({ ...current, keys: current?.keys && [] }, { ...publication, keys: publication.keys && [] })
-      )
-        continue;
+      if (isDeepStrictEqual(current && toComparable(current), toComparable(publication))) continue;
       close();
       this.#open.delete(at);
       this.#deps.dials.closeAllFor('login', publicationLoginId(at), describeChange(publication, current));
@@ -209,6 +206,11 @@ export class PublishedPorts {
       if (!(error instanceof NotConnectedError)) refused(source, 'limit', String(error));
     }
   }
+}
+
+/** Leaves out what can change without closing every connection. */
+function toComparable({ keys, untilMs: _untilMs, ...publication }: PublishedDial): object {
+  return { ...publication, requiresKey: keys !== undefined };
 }
 
 function describeChange(before: PublishedDial, after: PublishedDial | undefined): string {

@@ -79,6 +79,8 @@ export function PublicationTable({ publications, all }: TableProps) {
                   {passthrough && ', with TLS passthrough'}
                   {isSuspended && ' (suspended)'}
                 </small>
+                {each.expiresAt && <small>until {formatDateTime(each.expiresAt)}</small>}
+                {each.certificateProblem && <small>No trusted certificate yet: {each.certificateProblem}</small>}
               </>
             ) : (
               <span class="unseen">{at}</span>

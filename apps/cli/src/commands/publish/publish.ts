@@ -18,7 +18,7 @@ import {
   describeSources,
 } from '../../shared/publications/options.ts';
 import { requestPublication } from '../../shared/publications/request.ts';
-import { publish, describeKey, unpublish } from '../../shared/publications/publications.ts';
+import { publish, describeCertificateWaits, describeKey, unpublish } from '../../shared/publications/publications.ts';
 import type { PublishFlags } from '../../shared/publications/publications.ts';
 
 /** Parses `[port|host name:]<node>.<site>:<port>`. Throws a CommandError if it is invalid. */
@@ -31,23 +31,26 @@ function readPublication(text: string): { readonly at: string; readonly to: stri
   return { at: port === undefined ? foldCase(at) : String(formatPort(port)), to: formatTarget(target) };
 }
 
-async function listPublished(config: ClientConfig, json: boolean): Promise<string> {
+async function listPublished(config: ClientConfig, json: boolean, terminal: Terminal): Promise<string> {
   const { published, root } = await requestPublication(config, {});
   const all = published.map((each) => ({ ...each, at: addressAt(config, root, each.at) }));
   if (json) return formatJsonOutput({ published: all });
+  terminal.note(describeCertificateWaits(published));
   if (all.length === 0) return 'nothing is published\n';
-  const rows = all.flatMap(({ at, to, user, keys, passthrough, sources, isSuspended }) =>
+  const rows = all.flatMap(({ at, to, user, keys, passthrough, sources, isSuspended, expiresAt = '-' }) =>
     (passthrough === true ? ['anyone, with TLS passthrough'] : describeClients(keys)).map((clients) =>
       [
         isSuspended === true ? `${at} (suspended)` : at,
         to,
         user,
         sources === undefined ? clients : `${clients}, only${describeSources(sources)}`,
+        expiresAt,
       ].map(escapeUnprintable),
     ),
   );
-  const width = all.some(({ keys, passthrough, sources }) => (keys ?? passthrough ?? sources) !== undefined) ? 4 : 3;
-  return `${formatColumns([['AT', 'NODE', 'BY', 'FOR'], ...rows].map((row) => row.slice(0, width))).join('\n')}\n`;
+  const isLimited = all.some(({ keys, passthrough, sources }) => (keys ?? passthrough ?? sources) !== undefined);
+  const width = all.some(({ expiresAt }) => expiresAt !== undefined) ? 5 : isLimited ? 4 : 3;
+  return `${formatColumns([['AT', 'NODE', 'BY', 'FOR', 'UNTIL'], ...rows].map((row) => row.slice(0, width))).join('\n')}\n`;
 }
 
 function describeClients(keys: PublishResponse['published'][number]['keys']): readonly string[] {
@@ -71,6 +74,7 @@ Examples:
   xylem publish game.berlin:25565                  publish on a free port of the root cluster and print it
   xylem publish 20053:dns.berlin:53/udp            publish on UDP port 20053
   xylem publish demo.apps.example:web.berlin:80    publish a website that needs no sign-in
+  xylem publish web.berlin:80 --for 2h             publish for two hours
   xylem publish ci.apps.example:ci.berlin:80 --key github
                                                    publish it only for clients with this key
   xylem publish rm 20053                           stop publishing port 20053`;
@@ -92,7 +96,10 @@ export function addPublishCommand(program: Command, terminal: Terminal): void {
       'create and print an access key with this name; clients then need a key to reach the published host',
       once,
     )
-    .option('--for <duration>', 'lifetime of the key, at most 366d (default: 90d)')
+    .option(
+      '--for <duration>',
+      'end the publication after this time, at most 366d; with --key, end that key instead (default: 90d)',
+    )
     .option('--path <prefix>', 'limit the key to this path and those below it')
     .option(...CERTIFICATE_OPTION)
     .option(
@@ -112,7 +119,7 @@ export function addPublishCommand(program: Command, terminal: Terminal): void {
     .option(...ADMIN_DIR_OPTION)
     .option('--json', 'print as JSON')
     .action(async (options: { json?: boolean }, self: Command) => {
-      terminal.out(await listPublished(selectSharingClient(connectionFlags(self)), options.json === true));
+      terminal.out(await listPublished(selectSharingClient(connectionFlags(self)), options.json === true, terminal));
     });
   command('rm <port|host>', 'stop publishing a port or host and close its connections')
     .option('--key <name>', 'revoke only this key', once)

@@ -20,6 +20,7 @@ type ListedKey = NonNullable<PublishResponse['published'][number]['keys']>[numbe
 
 export interface PublishFlags extends JsonFlag {
   readonly key?: string;
+  /** The lifetime of the key if there is one, and otherwise that of the publication. */
   readonly for?: string;
   readonly path?: string;
   readonly passthrough?: boolean;
@@ -36,12 +37,15 @@ export async function publish(
   terminal: Terminal,
 ): Promise<void> {
   const key = readKey(flags);
+  const ttlSeconds = flags.for === undefined ? undefined : readSeconds('--for', flags.for);
   if (flags.certificate !== undefined) await assertPassesCertificates(config);
   const file = flags.certificate === undefined ? undefined : await prepareCertificateFile(flags.certificate);
   const response = await requestPublication(config, {
     ...place,
     passthrough: flags.passthrough,
-    ...(key === undefined ? { sources: flags.source } : { key: { ...key, publicKeyHash: file?.publicKeyHash } }),
+    ...(key === undefined
+      ? { sources: flags.source, ttlSeconds }
+      : { key: { ...key, publicKeyHash: file?.publicKeyHash } }),
   });
   const password = await file?.write(
     `${flags.key} at ${response.at}`,
@@ -50,12 +54,23 @@ export async function publish(
   const to = place.to || (response.published.find(({ at }) => at === response.at)?.to ?? '');
   terminal.out(describePublished(config, response, to, flags, password));
   terminal.note(explainPrivateSources(flags.source));
+  terminal.note(describeCertificateWaits(response.published.filter(({ at }) => at === response.at)));
   // Ignore a failed lookup, because the publication has already succeeded.
   const restriction = await findRestriction(config, to).catch(() => undefined);
   if (restriction !== undefined)
     terminal.note(
       `warning: ${escapeUnprintable(`${to} is ${restriction}`)} at its site, so it refuses visitors; ask its owner to ${restriction === 'locked' ? 'unlock' : 'open'} it\n`,
     );
+}
+
+export function describeCertificateWaits(published: PublishResponse['published']): string {
+  return published
+    .flatMap(({ at, certificateProblem }) =>
+      certificateProblem === undefined
+        ? []
+        : `warning: ${escapeUnprintable(`${at} has no trusted certificate yet: ${certificateProblem}`)}\n`,
+    )
+    .join('');
 }
 
 async function assertPassesCertificates(config: ClientConfig): Promise<void> {
@@ -91,12 +106,20 @@ function describePublished(
   const address = addressAt(config, root, at);
   const own = published.filter((each) => each.at === at);
   const listed = findNewKey(response, flags);
-  const sources = own[0]?.sources;
+  const { sources, expiresAt, certificateProblem } = own[0] ?? {};
   const key = secret === undefined ? undefined : { ...listed, secret, link: `${address}${SHARE_LINK_PATH}#${secret}` };
   const certificate = password === undefined ? undefined : { ...listed, file: flags.certificate, password };
   if (flags.json === true)
-    return formatJsonOutput({ at: address, to, key: key ?? certificate, passthrough: flags.passthrough, sources });
-  const done = `${escapeUnprintable(to)} is ${own[0]?.isApp === true ? 'shared' : 'published'} at ${address}${flags.path ?? ''}${sources === undefined ? '' : `, only${describeSources(sources)}`}`;
+    return formatJsonOutput({
+      at: address,
+      to,
+      key: key ?? certificate,
+      passthrough: flags.passthrough,
+      sources,
+      expiresAt,
+      certificateProblem,
+    });
+  const done = `${escapeUnprintable(to)} is ${own[0]?.isApp === true ? 'shared' : 'published'} at ${address}${flags.path ?? ''}${expiresAt === undefined ? '' : ` until ${expiresAt}`}${sources === undefined ? '' : `, only${describeSources(sources)}`}`;
   if (flags.passthrough === true) return `${done}; TLS ends at the node, which needs a certificate for that name\n`;
   const works = `${flags.key} works${describeSources(listed?.sources)} until ${listed?.expiresAt ?? 'it expires'}`;
   if (certificate !== undefined)
@@ -122,7 +145,6 @@ function readKey(flags: PublishFlags): NewPublicationKey | undefined {
     return { name, ttlSeconds: duration === undefined ? 0 : readSeconds('--for', duration), pathPrefix, sources };
   if (flags.certificate !== undefined)
     throw new CommandError(STATUS.usage, '--certificate creates a key; add --key <name>');
-  if (duration !== undefined) throw new CommandError(STATUS.usage, '--for is the lifetime of a key; add --key <name>');
   if (pathPrefix !== undefined) throw new CommandError(STATUS.usage, '--path applies only to a key; add --key <name>');
   return undefined;
 }

@@ -30,7 +30,7 @@ import { TargetDecisions } from './target-decisions.ts';
 import { listApprovedRules, withoutExpiredRestrictions, listApprovals } from './temporary-rules.ts';
 import type { RequestContext } from './temporary-rules.ts';
 import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.ts';
-import { decodeUser, getUserGroups, extractSshKey } from '../../store/records/user-record.ts';
+import { decodeUser, getUserGroups, extractSshKey, hasPublicationEnded } from '../../store/records/user-record.ts';
 import type { PublicationRecord, UserRecord } from '../../store/records/user-record.ts';
 import { decodeUserState, userStateKey } from '../../store/records/user-state-record.ts';
 import { StoreDownError } from '../../store/registry-store.ts';
@@ -116,7 +116,7 @@ export class ActivePolicy {
   #requests: readonly AccessRequestRecord[] = [];
   #pendingRequests: readonly AccessRequestRecord[] = [];
   #requestTexts: readonly string[] = [];
-  /** Timer that refreshes the snapshot when the next rule expires. */
+  /** Timer that refreshes the snapshot when the next rule or publication expires. */
   #expiry: NodeJS.Timeout | undefined;
   #policyText: string | undefined;
   #unconfirmed = new UnconfirmedGroups(DENY_ALL_POLICY);
@@ -343,10 +343,10 @@ export class ActivePolicy {
     if (!isHeld) this.#stored = this.#loadPolicy() ?? this.#stored;
     if (!isHeld) this.#loadUsers();
     const groups = this.#listGroups();
-    const published = indexPublications(this.#users);
+    const published = indexPublications(this.#users, this.#hooks.now());
     const siteLabels = isHeld ? this.#siteLabels : this.#labelReader.read();
     this.#siteLabels = siteLabels;
-    const combined = this.#combinePolicy(groups, this.#findWithheld(published, groups));
+    const combined = this.#combinePolicy(groups, published, this.#findWithheld(published, groups));
     const before = this.#rules;
     const hasSameGroups = sameGroups(groups, before.groups);
     const logins = indexUserLogins(this.#users);
@@ -413,6 +413,7 @@ export class ActivePolicy {
   /** Applies access requests and expiries to the stored policy. Returns undefined if the result has not changed. */
   #combinePolicy(
     groups: AccessSnapshot['groups'],
+    published: AccessSnapshot['published'],
     withheld: AccessSnapshot['withheld'],
   ): Omit<AccessSnapshot, 'groups' | 'userLogins' | 'published'> | undefined {
     const texts = this.#mirror.under(ACCESS_REQUESTS_PREFIX);
@@ -424,7 +425,8 @@ export class ActivePolicy {
     const hold = this.#hooks.findHold?.();
     const approved = hold === undefined ? listApprovedRules(this.#requests, context) : [];
     const rules = [...withoutExpiredRestrictions(stored.policy.rules, nowMs), ...approved];
-    const untilNextMs = findNextExpiry({ rules }, nowMs) - nowMs;
+    const nextEndMs = published.values().reduce((next, { untilMs = Infinity }) => Math.min(next, untilMs), Infinity);
+    const untilNextMs = Math.min(findNextExpiry({ rules }, nowMs), nextEndMs) - nowMs;
     clearTimeout(this.#expiry);
     if (untilNextMs <= RECHECK_MS) this.#expiry = setTimeout(() => this.refresh(), untilNextMs);
     const policy = hold ? restrictToHold({ ...stored.policy, rules }, groups, hold) : { ...stored.policy, rules };
@@ -493,9 +495,9 @@ function hasRoutes({ apps }: Policy): boolean {
   return apps?.values().some(({ options }) => options?.routes !== undefined) === true;
 }
 
-function indexPublications(users: Iterable<UserRecord>): ReadonlyMap<string, UserPublication> {
+function indexPublications(users: Iterable<UserRecord>, nowMs: number): ReadonlyMap<string, UserPublication> {
   const all = [...users].flatMap(({ name: user, published, disabled }) =>
-    disabled ? [] : published.map((one) => ({ ...one, user })),
+    disabled ? [] : published.flatMap((one) => (hasPublicationEnded(one, nowMs) ? [] : { ...one, user })),
   );
   all.sort((a, b) => b.sinceMs - a.sinceMs || (a.user < b.user ? 1 : -1));
   return new Map(all.map((one) => [one.at, one]));

@@ -32,16 +32,8 @@ export const PUBLISH_OPERATIONS: readonly Operation<Services>[] = [
     viaRootProxy: 'never',
     mayRemoveAccess: true,
     creates: true,
-    handle: async ({ at, to, passthroughTo, sources, limitedTo, passthrough }, context) => {
-      if (to !== '' && passthroughTo !== undefined)
-        throw new RegistryRequestError('invalid', 'set only one of to and passthroughTo');
-      const isLimited = sources.length > 0;
-      if (isLimited ? (passthroughTo ?? to) !== '' : (limitedTo ?? passthrough) !== undefined)
-        throw new RegistryRequestError('invalid', 'set either to or passthroughTo, or sources with limitedTo');
-      const wanted = isLimited
-        ? { to: limitedTo ?? '', passthrough, sources }
-        : { to: passthroughTo ?? to, passthrough: passthroughTo !== undefined };
-      const answer = await runForCaller({ at, ...wanted }, context);
+    handle: async (request, context) => {
+      const answer = await runForCaller({ at: request.at, ...readWanted(request) }, context);
       return { publication: findPublished(answer, context.callerName), root: answer.root };
     },
   }),
@@ -97,6 +89,22 @@ export const PUBLISH_OPERATIONS: readonly Operation<Services>[] = [
     },
   }),
 ];
+
+/** Each limit has its own field for the target, so that a registry which does not know the limit publishes nothing. */
+function readWanted(request: user.PublishRequest): object {
+  const { to, passthroughTo, limitedTo, expiringTo, passthrough, ttlSeconds } = request;
+  const sources = request.sources.length > 0 ? request.sources : undefined;
+  if (to !== '' && passthroughTo !== undefined)
+    throw new RegistryRequestError('invalid', 'set only one of to and passthroughTo');
+  if (ttlSeconds === undefined ? expiringTo !== undefined : (limitedTo ?? passthroughTo ?? to) !== '')
+    throw new RegistryRequestError('invalid', 'set ttlSeconds with expiringTo, and no other target');
+  if (ttlSeconds !== undefined) return { to: expiringTo ?? '', passthrough, sources, ttlSeconds };
+  if (sources ? (passthroughTo ?? to) !== '' : (limitedTo ?? passthrough) !== undefined)
+    throw new RegistryRequestError('invalid', 'set either to or passthroughTo, or sources with limitedTo');
+  return sources
+    ? { to: limitedTo ?? '', passthrough, sources }
+    : { to: passthroughTo ?? to, passthrough: passthroughTo !== undefined };
+}
 
 function runForCaller(
   request: object,

@@ -17,13 +17,16 @@ import type { PublishResponse, PublishRequest } from '@xylem/api';
 import { isName, formatTarget, isUdp, parsePort, formatPort, parseTarget, suggest } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { ADMIN_PREFIX } from '../../certificates/ca/own-identity.ts';
+import type { AcmeRenewer } from '../../certificates/web/acme/renewer.ts';
 import {
   addPublication,
   assertSupportsPassthrough,
   createPublicationKey,
+  findEndMs,
   nameAppKey,
 } from '../../accounts/users/publication-keys.ts';
 import { parseSources, withSources } from '../../accounts/users/publication-sources.ts';
+import { hasPublicationEnded } from '../../store/records/user-record.ts';
 import type { PublicationRecord } from '../../store/records/user-record.ts';
 import type { ActivePolicy, UserPublication } from '../policy/active-policy.ts';
 import type { TargetDecisions } from '../policy/target-decisions.ts';
@@ -54,13 +57,15 @@ interface ServedPublication extends UserPublication {
  * Every method rejects with a RegistryRequestError.
  */
 export class PublicationService {
+  /** Set if certificates come from ACME. */
+  certificates: Pick<AcmeRenewer, 'explainWaits'> | undefined;
   readonly #deps: PublicationServiceDeps;
   #lastRemoval: Promise<void> = Promise.resolve();
   #nextRemoval: Promise<void> | undefined;
 
   constructor(deps: PublicationServiceDeps) {
     this.#deps = deps;
-    // A failed removal is retried after the next change. The obsolete keys grant no access in the meantime.
+    // A failed removal is retried after the next change. What is obsolete grants no access in the meantime.
     deps.activePolicy.onChange(() => void this.removeObsoleteAppKeys().catch(() => undefined));
   }
 
@@ -80,7 +85,12 @@ export class PublicationService {
       const isApp = key !== undefined && update.to === '';
       if (isApp ? update.sources !== undefined : key?.record.isPublic === true)
         throw new RegistryRequestError('invalid', 'only an app can be made public, and only its keys have sources');
-      const limit = update.sources && { sources: parseSources(update.sources) };
+      if (isApp && update.ttlSeconds !== undefined)
+        throw new RegistryRequestError('invalid', 'an app has no lifetime; give its key one');
+      const limit = {
+        ...(update.sources && { sources: parseSources(update.sources) }),
+        ...(update.ttlSeconds && { untilMs: findEndMs('a publication', update.ttlSeconds) }),
+      };
       at = await (isApp
         ? this.#shareApp(user, issuedAtMs, canonicalPlace(update.at), key.record, update.key?.sources === undefined)
         : this.#publish(user, issuedAtMs, update.at, update.to, { ...restriction, ...limit }));
@@ -88,12 +98,14 @@ export class PublicationService {
     if ('remove' in update) await this.#remove(user, update.remove, update.key);
     const all = [...activePolicy.rules.published.values()];
     const visible = activePolicy.mayAudit(user) ? all : all.filter((publication) => publication.user === user);
+    const waits = this.certificates?.explainWaits();
     return {
       root: hosts[0] ?? '',
       at,
       published: visible.map((each) => ({
         ...describePublication(each),
         ...(this.at(each.at) === undefined && { isSuspended: true }),
+        ...(waits?.has(each.at) && { certificateProblem: waits.get(each.at) }),
       })),
       ...(key?.secret !== undefined && { secret: key.secret }),
     };
@@ -107,7 +119,7 @@ export class PublicationService {
     const user = published.get(place)?.user;
     // Read the owner from the mirror, because the active policy lags and root proxies ask right after a revocation.
     const owner = user === undefined ? undefined : directory.get(user).record;
-    const publication = owner?.published.find(({ at }) => at === place);
+    const publication = owner?.published.find((each) => each.at === place && !hasPublicationEnded(each, Date.now()));
     if (owner?.disabled !== false || publication === undefined || policy.apps?.has(place) === true) return undefined;
     if (holdsObsoleteKeys(policy, publication)) return undefined;
     const query = { ...this.#buildQuery(owner.name, publication), app: findSharedAppHost(place) };
@@ -121,7 +133,7 @@ export class PublicationService {
     issuedAtMs: number,
     wanted: string,
     to: string,
-    restriction: Pick<PublicationRecord, 'keys' | 'passthrough' | 'sources'>,
+    restriction: Pick<PublicationRecord, 'keys' | 'passthrough' | 'sources' | 'untilMs'>,
   ): Promise<string> {
     const target = parsePublishedTarget(to);
     const { leaf, node, port } = target;
@@ -220,14 +232,14 @@ export class PublicationService {
   }
 
   /**
-   * Removes the keys of apps that were removed or whose upstream or routes have changed, so that a later app does not inherit the
-   * keys.
+   * Removes the keys of apps that were removed or whose upstream or routes have changed, so that a later app does not
+   * inherit the keys. Also removes the publications that have expired.
    */
   removeObsoleteAppKeys(): Promise<void> {
     // Concurrent removals would conflict, and leave a failure in the audit log.
     this.#nextRemoval ??= this.#lastRemoval.then(() => {
       this.#nextRemoval = undefined;
-      return this.#removeObsoleteAppKeys();
+      return this.#removeObsoleteAppKeys().then(() => this.#removeExpired());
     });
     this.#lastRemoval = this.#nextRemoval.catch(() => undefined);
     return this.#nextRemoval;
@@ -252,16 +264,31 @@ export class PublicationService {
     const { policy, published } = activePolicy.rules;
     if (activePolicy.isUnreadable) return;
     for (const { at, user, sinceMs } of published.values().filter((each) => holdsObsoleteKeys(policy, each))) {
-      const remove = (own: readonly PublicationRecord[]): PublicationRecord[] => {
-        const kept = own.filter((each) => each.at !== at || each.sinceMs !== sinceMs);
-        if (kept.length === own.length)
-          throw new RegistryRequestError('conflict', 'another registry has removed the keys');
-        return kept;
-      };
-      await this.#change(user, 'policy', at, remove).catch((error: unknown) => {
-        if (!(error instanceof RegistryRequestError)) throw error;
-      });
+      await this.#removeStale(user, 'policy', at, (each) => each.sinceMs === sinceMs);
     }
+  }
+
+  async #removeExpired(): Promise<void> {
+    const hasEnded = (each: PublicationRecord): boolean => hasPublicationEnded(each, Date.now());
+    for (const { name, published } of this.#deps.activePolicy.users)
+      for (const { at } of published.filter(hasEnded)) await this.#removeStale(name, 'expiry', at, hasEnded);
+  }
+
+  /** Does nothing if another registry has already removed or replaced the publication. */
+  async #removeStale(
+    user: string,
+    actor: string,
+    at: string,
+    isStale: (one: PublicationRecord) => boolean,
+  ): Promise<void> {
+    const remove = (own: readonly PublicationRecord[]): PublicationRecord[] => {
+      const kept = own.filter((each) => each.at !== at || !isStale(each));
+      if (kept.length === own.length) throw new RegistryRequestError('conflict', 'another registry has removed it');
+      return kept;
+    };
+    await this.#change(user, actor, at, remove).catch((error: unknown) => {
+      if (!(error instanceof RegistryRequestError)) throw error;
+    });
   }
 
   async #remove(user: string, place: string, keyName: string | undefined): Promise<void> {
@@ -293,7 +320,7 @@ export class PublicationService {
   async #change(...change: Parameters<UserStore['changePublished']>): Promise<void> {
     const [, , at] = change;
     const version = (one: PublicationRecord | undefined): string =>
-      [one?.sinceMs, one?.sources, one?.keys?.map((key) => key.hash).sort()].join();
+      [one?.sinceMs, one?.untilMs, one?.sources, one?.keys?.map((key) => key.hash).sort()].join();
     const { published } = await this.#deps.users.changePublished(...change);
     const wanted = version(published.find((each) => each.at === at));
     await this.#deps.activePolicy.until((rules) => version(rules.published.get(at)) === wanted);
@@ -385,6 +412,7 @@ function describePublication({
   keys,
   passthrough,
   sources,
+  untilMs,
   ...target
 }: UserPublication): PublishResponse['published'][number] {
   const appHost = findSharedAppHost(at);
@@ -400,6 +428,7 @@ function describePublication({
       })),
     }),
     ...(sources && { sources }),
+    ...(untilMs && { expiresAt: formatExpiry(untilMs) }),
     ...(passthrough && { passthrough }),
     ...(appHost !== undefined && { isApp: true }),
   };

@@ -2,7 +2,13 @@ import { findSharedAppHost } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { UserPublication } from '../policy/active-policy.ts';
 
-type PublicationList = 'published' | 'keyedHosts' | 'appKeys' | 'passthroughHosts' | 'limitedPublications';
+type PublicationList =
+  | 'published'
+  | 'keyedHosts'
+  | 'appKeys'
+  | 'passthroughHosts'
+  | 'limitedPublications'
+  | 'expiringPublications';
 type SeparateKeys = Partial<Record<'pathKeys' | 'limitedKeys', UserPublication['keys']>>;
 
 /**
@@ -13,14 +19,15 @@ function splitByRestriction(
   all: readonly UserPublication[],
 ): Partial<Record<PublicationList, (UserPublication & SeparateKeys)[]>> {
   const split = all.map((one) => {
-    if (one.keys === undefined || one.sources !== undefined) return one;
+    if (one.keys === undefined || (one.sources ?? one.untilMs) !== undefined) return one;
     const lists = Object.groupBy(one.keys, (key) => {
       if ((key.sources ?? key.isCertificate ?? key.isPublic) !== undefined) return 'limitedKeys';
       return key.pathPrefix === undefined ? 'keys' : 'pathKeys';
     });
     return { ...one, ...lists, keys: lists.keys ?? [] };
   });
-  return Object.groupBy(split, ({ at, keys, passthrough, sources: networks }): PublicationList => {
+  return Object.groupBy(split, ({ at, keys, passthrough, sources: networks, untilMs }): PublicationList => {
+    if (untilMs !== undefined) return 'expiringPublications';
     if (networks !== undefined) return 'limitedPublications';
     if (keys === undefined) return passthrough === true ? 'passthroughHosts' : 'published';
     return findSharedAppHost(at) === undefined ? 'keyedHosts' : 'appKeys';
@@ -34,6 +41,7 @@ export function encodePublications(all: readonly UserPublication[]): Pick<wire.S
     appKeys = [],
     passthroughHosts = [],
     limitedPublications = [],
+    expiringPublications = [],
   } = splitByRestriction(all);
   const encode = ({ at, user, leaf, node, port }: UserPublication): wire.Published => ({
     at,
@@ -46,18 +54,21 @@ export function encodePublications(all: readonly UserPublication[]): Pick<wire.S
     pathKeys: encodeKeys(one.pathKeys),
     limitedKeys: encodeKeys(one.limitedKeys),
   });
+  const encodeLimited = (one: UserPublication): wire.LimitedPublication => ({
+    published: encode(one),
+    sources: one.sources ?? [],
+    requiresKey: one.keys !== undefined,
+    keys: encodeKeys(one.keys),
+    passthrough: one.passthrough === true,
+    untilMs: one.untilMs,
+  });
   return {
     published: published.map(encode),
     keyedHosts: keyedHosts.map(encodeKeyed),
     appKeys: appKeys.map(encodeKeyed),
     passthroughHosts: passthroughHosts.map(encode),
-    limitedPublications: limitedPublications.map((one) => ({
-      published: encode(one),
-      sources: one.sources ?? [],
-      requiresKey: one.keys !== undefined,
-      keys: encodeKeys(one.keys),
-      passthrough: one.passthrough === true,
-    })),
+    limitedPublications: limitedPublications.map(encodeLimited),
+    expiringPublications: expiringPublications.map(encodeLimited),
   };
 }
 

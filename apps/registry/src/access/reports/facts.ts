@@ -56,6 +56,7 @@ const userFact = z.object({
       node: z.string(),
       port: z.int(),
       sinceMs: z.int(),
+      untilMs: z.int().optional(),
       keys: z.array(keyFact).optional(),
       sources: texts.optional(),
     }),

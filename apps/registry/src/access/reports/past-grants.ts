@@ -120,9 +120,11 @@ export function* listPublications(
         sites.get(route.leaf)?.some((site) => selectsPort(filter, site, route)),
       );
       for (const site of sites.get(publication.leaf) ?? []) {
-        const whole = intersectPeriods(state.period, user.period);
+        const known = intersectPeriods(state.period, user.period);
+        const valid = { fromMs: 0, untilMs: publication.untilMs ?? Infinity };
+        const whole = intersectPeriods(known, valid);
         const targets = [...(selectsPort(filter, site, publication) ? [publication] : []), ...routes];
-        if (!overlaps(whole, site.period)) continue;
+        if (!overlaps(known, valid) || !overlaps(whole, site.period)) continue;
         const offered = site.nodes.filter(({ name }) => name === publication.node);
         if (offered.length > 0 && offered.every(({ isDatabase }) => isDatabase)) continue;
         for (const { period, policy } of listPolicies(site, whole))
@@ -220,14 +222,15 @@ function toPublishedRows(
   policy: Policy,
   site: ReportSite,
   { name, kind, groups }: ReportUser,
-  { at, leaf, node, port, keys, sources }: PublicationRecord,
+  { at, leaf, node, port, keys, sources, untilMs: endMs }: PublicationRecord,
   period: Period,
   target: Pick<PublicationRecord, 'leaf' | 'node' | 'port'>,
 ): readonly ReportRow[] {
   const query = { user: name, groups, leaf, node, port, app: findSharedAppHost(at), nowMs: period.fromMs };
   const deciding = mayPublish(policy, query, parsePort(at) ?? at) ? evaluatePolicy(policy, query).rule : undefined;
-  const rule = policy.rules.find((each) => each.name === deciding);
-  if (rule === undefined) return [];
+  const found = policy.rules.find((each) => each.name === deciding);
+  if (found === undefined) return [];
+  const rule = endMs === undefined ? found : { ...found, untilMs: Math.min(endMs, found.untilMs ?? endMs) };
   const closes = (each: Rule): boolean => closesOtherName(each, site, query);
   if (query.app === undefined && listRestrictingRules(policy, query).some(closes)) return [];
   const terms = describeSingle({ name, kind }, target);

@@ -4,8 +4,9 @@ import { isUnambiguousPath, PUBLICATION_KEY_PREFIX, PUBLIC_KEY_NAME, hashPublica
 import type { NewPublicationKey } from '@xylem/api';
 import { formatTarget, isName, parsePort, suggest } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
+import { formatExpiry } from '@xylem/policy';
 import * as z from 'zod';
-import { MAX_PUBLISHED } from '../../store/records/user-record.ts';
+import { MAX_PUBLISHED, hasPublicationEnded } from '../../store/records/user-record.ts';
 import type { PublicationRecord } from '../../store/records/user-record.ts';
 import { parseSources, withSources } from './publication-sources.ts';
 
@@ -16,6 +17,13 @@ const DEFAULT_DAYS = 90;
 const MAX_DAYS = 366;
 const MAX_KEYS_PER_USER = 100;
 const NEVER_MS = Date.UTC(9999, 0, 1);
+
+/** Returns the end of a lifetime that starts now, in whole seconds. Throws a RegistryRequestError if it is too long. */
+export function findEndMs(what: string, ttlSeconds: number): number {
+  if (ttlSeconds > MAX_DAYS * DAY_SECONDS)
+    throw new RegistryRequestError('invalid', `${what} lasts at most ${MAX_DAYS}d`);
+  return (Math.ceil(Date.now() / 1_000) + ttlSeconds) * 1_000;
+}
 
 /** Throws a RegistryRequestError if the request is invalid. */
 export function createPublicationKey(
@@ -28,8 +36,7 @@ export function createPublicationKey(
       'invalid',
       `invalid key name ${JSON.stringify(name)}; use up to 63 characters of a-z, 0-9 and -`,
     );
-  if (ttlSeconds > MAX_DAYS * DAY_SECONDS)
-    throw new RegistryRequestError('invalid', `a key lasts at most ${MAX_DAYS}d`);
+  const expiresAtMs = findEndMs('a key', ttlSeconds || DEFAULT_DAYS * DAY_SECONDS);
   if (pathPrefix !== undefined && !isUnambiguousPath(pathPrefix))
     throw new RegistryRequestError(
       'invalid',
@@ -43,12 +50,10 @@ export function createPublicationKey(
       'a public app has no lifetime, path or certificate; create a key instead',
     );
   const secret = `${PUBLICATION_KEY_PREFIX}${randomBytes(32).toString('hex')}`;
-  const sinceMs = Date.now();
-  const expiresAtMs = (Math.ceil(sinceMs / 1_000) + (ttlSeconds || DEFAULT_DAYS * DAY_SECONDS)) * 1_000;
   const record: PublicationKey = {
     name,
     hash: publicKeyHash ?? hashPublicationKey(secret),
-    sinceMs,
+    sinceMs: Date.now(),
     expiresAtMs: isPublic ? NEVER_MS : expiresAtMs,
     ...(pathPrefix !== undefined && { pathPrefix }),
     ...(publicKeyHash !== undefined && { isCertificate: true }),
@@ -117,18 +122,19 @@ export function assertSupportsPassthrough(at: string, hasKeys: boolean): void {
 /**
  * Adds a publication. If its host already requires a key, only the new keys are added: replacing the publication could
  * make it public, or make its keys valid for another target. The earlier sources stay unless `wanted` has a list,
- * which is empty to remove the limit. Throws a RegistryRequestError.
+ * which is empty to remove the limit. The earlier end stays unless `wanted` has one. Throws a RegistryRequestError.
  */
 export function addPublication(own: readonly PublicationRecord[], wanted: PublicationRecord): PublicationRecord[] {
-  const earlier = own.find(({ at }) => at === wanted.at);
+  const earlier = own.find((each) => each.at === wanted.at && !hasPublicationEnded(each, Date.now()));
   if (earlier?.passthrough === true && wanted.passthrough !== true)
     throw new RegistryRequestError(
       'exists',
       `${wanted.at} is already published with TLS passthrough; add --passthrough to keep that; to let the server decrypt the traffic instead, first run: xylem publish rm ${wanted.at}`,
     );
   const merged = earlier?.keys === undefined ? wanted : addKeys(earlier, wanted);
-  const added = withSources(merged, wanted.sources ?? earlier?.sources);
-  const all = [...own.filter((each) => each !== earlier), added];
+  const untilMs = wanted.untilMs ?? earlier?.untilMs;
+  const added = withSources({ ...merged, ...(untilMs && { untilMs }) }, wanted.sources ?? earlier?.sources);
+  const all = [...own.filter(({ at }) => at !== wanted.at), added];
   if (all.length > MAX_PUBLISHED) {
     const problem = `you have already published ${MAX_PUBLISHED} ports and host names, which is the limit`;
     throw new RegistryRequestError('invalid', problem, 'remove one with: xylem publish rm');
@@ -143,8 +149,9 @@ export function addPublication(own: readonly PublicationRecord[], wanted: Public
 
 function addKeys(earlier: PublicationRecord, { at, keys, ...target }: PublicationRecord): PublicationRecord {
   const to = formatTarget(earlier);
-  const changesOnlySources = keys === undefined && target.sources !== undefined && target.passthrough !== true;
-  if (changesOnlySources && formatTarget(target) === to) return earlier;
+  const changesOnlyLimits =
+    keys === undefined && (target.sources ?? target.untilMs) !== undefined && target.passthrough !== true;
+  if (changesOnlyLimits && formatTarget(target) === to) return earlier;
   if (keys === undefined || formatTarget(target) !== to)
     throw new RegistryRequestError(
       'exists',
@@ -177,8 +184,9 @@ export function describeKeyChange(
   const details = {
     addedKeys: subtract(after?.keys, before?.keys).join(' '),
     revokedKeys: revokedKeys.join(' '),
-    keysOnly: before?.keys !== undefined && before.sinceMs === after?.sinceMs && hasSameSources(before, after),
+    keysOnly: before?.keys !== undefined && before.sinceMs === after?.sinceMs && hasSameLimits(before, after),
     sources: after?.sources?.join(' ') ?? '',
+    until: after?.untilMs === undefined ? '' : formatExpiry(after.untilMs),
     keySources: added?.sources?.join(' ') ?? '',
     isCertificate: added?.isCertificate === true,
     isPublic: added?.isPublic === true,
@@ -187,6 +195,6 @@ export function describeKeyChange(
   return { details: Object.fromEntries(Object.entries(details).filter(([, value]) => value)), change };
 }
 
-function hasSameSources(before: PublicationRecord, after: PublicationRecord): boolean {
-  return before.sources?.join() === after.sources?.join();
+function hasSameLimits(before: PublicationRecord, after: PublicationRecord): boolean {
+  return before.sources?.join() === after.sources?.join() && before.untilMs === after.untilMs;
 }

@@ -16,7 +16,7 @@ import {
   markLimited,
 } from '../../accounts/users/keyed-hosts.ts';
 import { keyChange } from '../../accounts/users/publication-keys.ts';
-import { decodeUser, encodeUser } from '../../store/records/user-record.ts';
+import { decodeUser, encodeUser, hasPublicationEnded } from '../../store/records/user-record.ts';
 import type { ReplayEvent } from './events.ts';
 import { EVERY_KEY } from './migration/old-events.ts';
 import { xylem } from './restored-store.ts';
@@ -94,7 +94,8 @@ function closeRequest(store: RestoredStore, event: GrantEvent): void {
 /** Lists the active approvals, publications and their keys, because an incomplete log may omit their revocation. */
 export function listUnverifiedGrants(store: RestoredStore): void {
   const users = [...store.list(USERS_PREFIX, decodeUser).values()];
-  for (const { at, keys } of users.flatMap(({ published }) => published)) {
+  const lasting = users.flatMap(({ published }) => published.filter((one) => !hasPublicationEnded(one, store.nowMs)));
+  for (const { at, keys } of lasting) {
     if (keys === undefined)
       store.undecided.push({
         text: `${at} is public, but may have been removed or given ${parsePort(at) === undefined ? 'a key' : 'a --source'}`,

@@ -19,6 +19,7 @@ export type SecurityPolicyFields = Pick<
   | 'appKeys'
   | 'passthroughHosts'
   | 'limitedPublications'
+  | 'expiringPublications'
   | 'shares'
   | 'appsWithOptions'
   | 'appPins'
@@ -197,6 +198,7 @@ function serializeContent(security: wire.Security): string {
     security.appKeys,
     security.passthroughHosts,
     security.limitedPublications,
+    security.expiringPublications,
     security.appPins,
     security.http2,
     security.acmeKeyAuthorizations,

@@ -89,6 +89,8 @@ const published = z.object({
   /** Whether TLS ends at the node. */
   passthrough: z.literal(true).optional(),
   sources,
+  /** When the publication itself ends. */
+  untilMs: instant.optional(),
 });
 
 const invitation = z.object({
@@ -136,8 +138,16 @@ export type Invitation = z.output<typeof invitation>;
 /** A stored user. Timestamps are in Unix milliseconds. */
 export type UserRecord = z.output<typeof userRecord>;
 
+/** Publications that expire get a list of their own, which a registry of 0.8 ignores. It would serve them for ever. */
 export function encodeUser(record: UserRecord): string {
-  return JSON.stringify(record);
+  const { lasting = [], expiringPublications } = Object.groupBy(record.published, ({ untilMs }) =>
+    untilMs === undefined ? 'lasting' : 'expiringPublications',
+  );
+  return JSON.stringify({ ...record, published: lasting, expiringPublications });
+}
+
+export function hasPublicationEnded({ untilMs = Infinity }: PublicationRecord, nowMs: number): boolean {
+  return untilMs <= nowMs;
 }
 
 /** Decodes a user, ignoring unknown fields. Returns undefined if the value is not a valid user record. */

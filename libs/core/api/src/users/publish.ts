@@ -98,6 +98,8 @@ export const publishRequestSchema = z.union([
     passthrough: z.boolean().optional(),
     /** If absent, an existing publication keeps its limit. */
     sources: sourceList,
+    /** The lifetime of the publication itself. If absent, an existing publication keeps its end. */
+    ttlSeconds: z.int().min(1).optional(),
   }),
   /** With `key`, only the key of that name is revoked. */
   z.strictObject({ remove: z.string().max(100), key: z.string().max(100).optional() }),
@@ -130,6 +132,9 @@ const responseSchema = z.object({
       passthrough: z.boolean().optional(),
       isApp: z.boolean().optional(),
       isSuspended: z.boolean().optional(),
+      expiresAt: line.optional(),
+      /** It can quote the CA, so escape it for display. */
+      certificateProblem: z.string().optional(),
     }),
   ),
   /** The new key, if one was requested. */

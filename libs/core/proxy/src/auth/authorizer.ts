@@ -132,7 +132,14 @@ export class DialAuthorizer {
     this.#version = Number(policyVersion);
     this.#isRolledBack = update.isRolledBack === true;
     const { keyedHosts = [], appKeys = [], passthroughHosts = [], limitedPublications = [] } = update;
-    const lists = [published, keyedHosts, appKeys, passthroughHosts, limitedPublications];
+    const lists = [
+      published,
+      keyedHosts,
+      appKeys,
+      passthroughHosts,
+      limitedPublications,
+      update.expiringPublications ?? [],
+    ];
     const groupsText = JSON.stringify([groups, lists, userLoginsDigest]);
     this.served.appPins = appPins;
     this.served.http2 = update.http2;
@@ -199,9 +206,9 @@ export class DialAuthorizer {
       );
   }
 
-  /** Returns the earliest time after `nowMs` at which a rule or a key expires, or Infinity. */
+  /** Returns the earliest time after `nowMs` at which a rule, a publication or a key expires, or Infinity. */
   findNextExpiry(nowMs: number): number {
-    return Math.min(findNextExpiry(this.#policy, nowMs), this.served.findNextKeyExpiry(nowMs));
+    return Math.min(findNextExpiry(this.#policy, nowMs), this.served.findNextExpiry(nowMs));
   }
 
   /** Returns a user-facing reason why the dial is denied, or undefined if it may go on to the agent. */

@@ -30,4 +30,6 @@ export interface PublishedDial extends DialAccessRequest {
   readonly passthrough?: true;
   /** If set, clients must connect from one of these networks. */
   readonly sources?: readonly string[];
+  /** When the publication ends, in Unix milliseconds. */
+  readonly untilMs?: number;
 }

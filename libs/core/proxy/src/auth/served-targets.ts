@@ -15,7 +15,9 @@ import type { PublishedDial } from './dial-access-request.ts';
 import { RunningShares } from './running-shares.ts';
 
 export type PublicationLists = Pick<wire.Security, 'published'> &
-  Partial<Pick<wire.Security, 'keyedHosts' | 'appKeys' | 'passthroughHosts' | 'limitedPublications'>>;
+  Partial<
+    Pick<wire.Security, 'keyedHosts' | 'appKeys' | 'passthroughHosts' | 'limitedPublications' | 'expiringPublications'>
+  >;
 
 const MAX_PAST_APPS = 2_000;
 
@@ -67,8 +69,13 @@ export class ServedTargets {
       one === undefined ? [] : { ...one, keys: [...keys, ...pathKeys, ...limitedKeys] },
     );
     const passed = passthroughHosts.map((one) => ({ ...one, passthrough: true as const }));
-    const limited = limitedPublications.flatMap(({ published: one, sources, requiresKey, keys, passthrough }) =>
-      one === undefined ? [] : { ...one, sources, ...(requiresKey && { keys }), ...(passthrough && { passthrough }) },
+    const limited = [...limitedPublications, ...(lists.expiringPublications ?? [])].flatMap(
+      ({ published: one, sources, requiresKey, keys, passthrough, untilMs }) => {
+        const limits = { ...(sources.length > 0 && { sources }), ...(untilMs && { untilMs }) };
+        return one === undefined
+          ? []
+          : { ...one, ...limits, ...(requiresKey && { keys }), ...(passthrough && { passthrough }) };
+      },
     );
     this.#publications = [...published, ...keyed, ...passed, ...limited].flatMap(({ target, ...rest }) =>
       target === undefined ? [] : { ...target, ...rest },
@@ -77,7 +84,8 @@ export class ServedTargets {
   }
 
   checkPublications(candidates = this.#publications): void {
-    this.#setAllowed(candidates.filter((one) => !isShareSite(one.leaf) && this.#mayPublish(one)));
+    const lasting = candidates.filter(({ untilMs = Infinity }) => untilMs > Date.now());
+    this.#setAllowed(lasting.filter((one) => !isShareSite(one.leaf) && this.#mayPublish(one)));
   }
 
   /** Like `checkPublications`, after a change that affects only shares. */
@@ -132,15 +140,15 @@ export class ServedTargets {
     return this.#byHost.get(host) ?? [];
   }
 
-  /** Removes the published targets whose rule has expired. */
+  /** Removes the published targets that have expired, or whose rule has. */
   dropExpiredPublications(): void {
     this.checkPublications([...this.#published.values()]);
   }
 
-  /** Returns the earliest time after `nowMs` at which a key expires, or Infinity. */
-  findNextKeyExpiry(nowMs: number): number {
+  /** Returns the earliest time after `nowMs` at which a publication or a key expires, or Infinity. */
+  findNextExpiry(nowMs: number): number {
     return this.#publications
-      .flatMap(({ keys = [] }) => keys.filter(({ expiresAtMs }) => expiresAtMs > nowMs))
-      .reduce((next, { expiresAtMs }) => Math.min(next, expiresAtMs), Infinity);
+      .flatMap(({ keys = [], untilMs = Infinity }) => [untilMs, ...keys.map(({ expiresAtMs }) => expiresAtMs)])
+      .reduce((next, atMs) => (atMs > nowMs ? Math.min(next, atMs) : next), Infinity);
   }
 }

@@ -11,6 +11,8 @@ export const ACME_KEYS = {
   /** Exists while a registry is placing an order. */
   orderLock: `${WEB_CERTIFICATE_PREFIX}order`,
   backoff: `${WEB_CERTIFICATE_PREFIX}backoff`,
+  /** The recent orders that users' publications have caused. */
+  charges: `${WEB_CERTIFICATE_PREFIX}charges`,
   challenge: (name: string): string => `${WEB_CERTIFICATE_PREFIX}challenge/${name}`,
   /** Holds the key authorization of a pending http-01 challenge. */
   httpChallenge: (name: string): string => `${WEB_CERTIFICATE_PREFIX}http-challenge/${name}`,
@@ -60,12 +62,14 @@ const failureSchema = z.object({
   /** Times at which an administrator brought an attempt forward. */
   earlyMs: z.array(z.number()).optional(),
 });
+const chargeSchema = z.object({ user: z.string(), atMs: z.number(), hasFailed: z.boolean() });
 const backoffSchema = z.object({ failures: z.array(failureSchema) });
 
 /** The certificate that every root proxy presents to browsers. */
 export type AcmeCertificate = z.output<typeof certificateSchema>;
 export type AcmeChallengeCertificate = z.output<typeof challengeSchema>;
 export type AcmeRenewalInfo = z.output<typeof renewalInfoSchema>;
+export type AcmeCharge = z.output<typeof chargeSchema>;
 export type AcmeFailure = z.output<typeof failureSchema>;
 
 export function decodeAcmeCertificate(text: string): AcmeCertificate | undefined {
@@ -78,6 +82,10 @@ export function decodeAcmeChallenge(text: string): AcmeChallengeCertificate | un
 
 export function decodeAcmeFailures(text: string): readonly AcmeFailure[] | undefined {
   return parseAcmeJson(backoffSchema, text)?.failures;
+}
+
+export function decodeAcmeCharges(text: string): readonly AcmeCharge[] | undefined {
+  return parseAcmeJson(z.array(chargeSchema), text);
 }
 
 /** Returns the certificate from the store mirror, or undefined if none has been issued. */

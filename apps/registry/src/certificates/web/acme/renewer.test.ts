@@ -13,6 +13,7 @@ import type { TestContext } from 'node:test';
 import { createServer, setDefaultCACertificates } from 'node:tls';
 import { freeAddress, startPebble } from '@xylem/testkit';
 import type { Pebble } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { openRegistryStore } from '../../../store/registry-store.ts';
 import { embedded } from '../../../testing/world.ts';
 import { AcmeRenewer } from './renewer.ts';
@@ -57,13 +58,21 @@ after(() => challengeServer.close());
 
 /** Creates a store. Each `reconcile` uses a new manager, like a restarted or second registry. */
 async function setUp(t: TestContext, apps: string[], directory = pebble.directory, excluded: string[] = []) {
+  const publishers = new Map<string, string>();
   const store = openRegistryStore(await embedded(t), () => undefined);
+  store.mirror.start();
   t.after(() => store.close());
   t.mock.timers.enable({ apis: ['Date'], now: Date.now() });
   unreachable.clear();
   const create = (onEvent: (event: AcmeEvent) => void): AcmeRenewer => {
     const options = { store, directory, contact: 'me@example.org', names: ['root.test'], apps: () => apps };
-    return new AcmeRenewer({ ...options, excludedNames: () => excluded, hasRootProxy: () => true, onEvent });
+    return new AcmeRenewer({
+      ...options,
+      excludedNames: () => excluded,
+      publishers: () => publishers,
+      hasRootProxy: () => true,
+      onEvent,
+    });
   };
   responder = create(() => undefined);
   const events: AcmeEvent[] = [];
@@ -71,6 +80,7 @@ async function setUp(t: TestContext, apps: string[], directory = pebble.director
     store.commit({ compares: [], steps: [{ type: 'put', key, value, lease: 0n }] });
   return {
     events,
+    publishers,
     put,
     read: async (key: string) => (await store.read(key, (value) => value)).record ?? '',
     /** Stores a 90-day certificate in the format of earlier releases. */
@@ -146,6 +156,48 @@ test('the weekly limit defers new names, but not the removal of a name whose TLS
   assert.deepEqual(await world.reconcile(2 * DAY_MS), ['renewed root.test']);
 });
 
+test('A50: after a user has published and removed 38 names, an app and another user get a certificate', async (t) => {
+  const names: string[] = [];
+  const world = await setUp(t, names);
+  await world.seed(['root.test'], 80);
+  const outcomes = [];
+  for (let number = 1; number <= 38; number += 1) {
+    names[0] = `pr-${number}.test`;
+    world.publishers.set(names[0], 'ci');
+    outcomes.push(...(await world.reconcile(MINUTE_MS)));
+  }
+  assert.equal(outcomes.length, 15);
+  await eventually(() => /15 of them for ci.*it waits until \d{4}-/.test(responder.explainWaits().get('pr-38.test')));
+  names.unshift('wiki.test');
+  assert.deepEqual(await world.reconcile(), ['renewed root.test wiki.test']);
+  names.push('bob.test');
+  world.publishers.set('bob.test', 'bob');
+  assert.deepEqual(await world.reconcile(), ['renewed root.test wiki.test bob.test']);
+  assert.deepEqual(await world.reconcile(7 * DAY_MS), ['renewed root.test wiki.test pr-38.test bob.test']);
+});
+
+test('names that fail validation, and changes to passthrough, count against their user', async (t) => {
+  const [names, excluded]: string[][] = [[], []];
+  const world = await setUp(t, names, pebble.directory, excluded);
+  await world.seed(['root.test', 'vault.test'], 80);
+  const outcomes = [];
+  for (let number = 1; number <= 8; number += 1) {
+    names[0] = `pr-${number}.test`;
+    world.publishers.set(names[0], 'ci');
+    unreachable.add(names[0]);
+    outcomes.push(...(await world.reconcile()));
+  }
+  assert.equal(outcomes.length, 6);
+  names.length = 0;
+  excluded.push('vault.test');
+  world.publishers.set('vault.test', 'ci');
+  assert.deepEqual(await world.reconcile(59 * MINUTE_MS), []);
+  assert.deepEqual(await world.reconcile(MINUTE_MS), ['renewed root.test']);
+  assert.deepEqual(JSON.parse(await world.read(ACME_KEYS.charges)), [
+    { user: 'ci', atMs: Date.now(), hasFailed: false },
+  ]);
+});
+
 /** Starts a CA that answers each new order through `onOrder`, for responses that Pebble never sends. */
 async function startScriptedCa(t: TestContext, onOrder: (names: string[], response: ServerResponse) => void) {
   const server = createHttpServer((request, response) => {
@@ -182,6 +234,21 @@ test('waits as long as Retry-After requests, given in seconds or as a date', asy
   assert.deepEqual(await world.reconcile(MINUTE_MS), failed);
   assert.deepEqual(await world.reconcile(2 * DAY_MS - MINUTE_MS), []);
   assert.deepEqual(await world.reconcile(MINUTE_MS), failed);
+});
+
+test("a name that fails the whole order delays only its own user's names", async (t) => {
+  const orders: string[] = [];
+  const directory = await startScriptedCa(t, (names, response) => {
+    orders.push(names.join(' '));
+    response.setHeader('retry-after', names.includes('ci.test') ? '600000' : '0');
+    sendProblem(response, 429, 'rateLimited', { detail: 'too many certificates already issued' });
+  });
+  const world = await setUp(t, ['wiki.test', 'ci.test', 'bob.test'], directory);
+  world.publishers.set('ci.test', 'ci').set('bob.test', 'bob');
+  await world.seed(['root.test'], 80);
+  assert.deepEqual(await world.reconcile(), ['failed ci.test', 'failed bob.test', 'failed root.test wiki.test']);
+  await world.reconcile(15 * MINUTE_MS);
+  assert.deepEqual(orders.slice(-2), ['root.test wiki.test bob.test', 'root.test wiki.test']);
 });
 
 test('finds the names at fault in subproblems, in a rate limit and by bisection', async (t) => {

@@ -11,9 +11,18 @@ import type { SuppliedCertificates } from '../supplied.ts';
 import { AcmeError, isRateLimitProblem } from './client.ts';
 import type { AcmeIssuer, AcmeOrderResult, RejectedName } from './issuer.ts';
 import {
+  addCharges,
+  findPublisherWait,
+  formatWaitEnd,
+  listNewPublished,
+  withoutWaitingPublishers,
+} from './publisher-shares.ts';
+import type { SharedAcmeState } from './publisher-shares.ts';
+import {
   ACME_KEYS,
   decodeAcmeCertificate,
   decodeAcmeChallenge,
+  decodeAcmeCharges,
   decodeAcmeFailures,
   readAcmeCertificate,
 } from './records.ts';
@@ -48,8 +57,10 @@ export interface AcmeRenewerOptions {
   readonly names: readonly string[];
   /** Returns earlier hosts of the web UI that are still needed. Only those that ACME has been used for are ordered. */
   readonly earlierNames?: () => readonly string[];
-  /** Returns the host names of the policy's apps, followed by published host names, oldest first. */
+  /** Returns the host names of the policy's apps, followed by published host names, the most important first. */
   readonly apps: () => Iterable<string>;
+  /** Returns the user who has published each host name. */
+  readonly publishers?: () => ReadonlyMap<string, string>;
   /** Reports whether a root proxy is connected to receive ACME challenges. */
   readonly hasRootProxy: () => boolean;
   readonly onEvent: (event: AcmeEvent) => void;
@@ -177,12 +188,38 @@ export class AcmeRenewer {
     return { certificate, failures: activeAcmeFailures(state, Date.now()) };
   }
 
+  /** Returns why each published host name that is not about to get a certificate waits, and until when. */
+  explainWaits(): ReadonlyMap<string, string> {
+    const { store, apps, supplied, publishers } = this.#options;
+    const [{ certificate, failures }, wanted, now] = [this.status(), this.wantedNames(), Date.now()];
+    const charges = decodeAcmeCharges(store.mirror.get(ACME_KEYS.charges) ?? '') ?? [];
+    const [users, names] = [publishers?.(), [...apps()]];
+    const valid = certificate !== undefined && certificate.notAfterMs > now ? certificate.names : [];
+    const covered = new Set([...valid, ...(supplied?.selectCovered(names) ?? [])]);
+    const explain = (name: string, user: string): string | undefined => {
+      if (!wanted.includes(name))
+        return `the certificate has its maximum of ${wanted.length} names; it waits until another host name is removed`;
+      const wait = findPublisherWait({ certificate, charges }, user, now);
+      const failure = failures.find((each) => [name, ORDER_FAILURE_NAME].includes(each.name));
+      const causes = [wait?.cause, failure && `the last attempt failed: ${failure.detail}; ${this.remedyFor(failure)}`];
+      const untilMs = Math.max(wait?.untilMs ?? now, failure?.retryAtMs ?? now);
+      return (wait ?? failure) && `${causes.filter(Boolean).join('; ')}; it waits until ${formatWaitEnd(untilMs)}`;
+    };
+    return new Map(
+      names.flatMap((name) => {
+        const user = covered.has(name) ? undefined : users?.get(name);
+        const text = user && explain(name, user);
+        return text ? [[name, text] as const] : [];
+      }),
+    );
+  }
+
   /** Orders a certificate if one is needed and no other registry is doing so. Reports failures as events. */
   async reconcile(): Promise<void> {
     const { store, onEvent } = this.#options;
     try {
       await this.#refreshRenewalInfo();
-      if (planAcmeOrder(await this.#readState(), Date.now()).length === 0) return;
+      if (planOrder(await this.#readState()).length === 0) return;
       const owner = randomUUID();
       const lock = { type: 'putFor', key: ACME_KEYS.orderLock, value: owner, ttlMs: LOCK_TTL_MS } as const;
       if (!(await store.commit({ compares: [{ key: lock.key, modRevision: 0n }], steps: [lock] }))) return;
@@ -241,14 +278,22 @@ export class AcmeRenewer {
     );
   }
 
-  async #readState(wanted = this.wantedNames()): Promise<AcmeState> {
+  async #readState(wanted = this.wantedNames(), publishers = this.#listPublishers()): Promise<SharedAcmeState> {
     const { store, names, supplied, excludedNames } = this.#options;
+    const excludedHosts = excludedNames?.() ?? [];
     const { record: certificate } = await store.read(ACME_KEYS.certificate, decodeAcmeCertificate);
     const { record: failures = [] } = await store.read(ACME_KEYS.backoff, decodeAcmeFailures);
+    const { record: charges = [] } = await store.read(ACME_KEYS.charges, decodeAcmeCharges);
     // Stopped root proxies count too. Otherwise each restart of one that needs a name would cause two orders.
     const covered = supplied?.selectCovered(certificate?.names ?? [], 'joined') ?? [];
-    const excluded = [...(excludedNames?.() ?? []), ...covered];
-    return { wanted, isMainSupplied: wanted[0] !== names[0], certificate, failures, excluded };
+    const excluded = [...excludedHosts, ...covered];
+    return { wanted, isMainSupplied: wanted[0] !== names[0], certificate, failures, excluded, publishers, charges };
+  }
+
+  /** A name of the server is never charged to a user, even if it is published too. */
+  #listPublishers(): ReadonlyMap<string, string> {
+    const { publishers, names } = this.#options;
+    return new Map([...(publishers?.() ?? [])].filter(([name]) => !names.includes(name)));
   }
 
   /**
@@ -258,11 +303,18 @@ export class AcmeRenewer {
   async #placeOrders(): Promise<void> {
     const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(ORDER_TIMEOUT_MS)]);
     const wanted = this.wantedNames();
+    // Keep the publishers of names that are removed meanwhile, so that they are charged too.
+    let publishers = this.#listPublishers();
     let issuer: AcmeIssuer | undefined;
+    let isOneUserAtATime = false;
     for (;;) {
-      const state = await this.#readState(wanted);
-      const names = planAcmeOrder(state, Date.now());
-      if (names.length === 0) return;
+      publishers = new Map([...this.#listPublishers(), ...publishers]);
+      const state = await this.#readState(wanted, publishers);
+      const planned = planOrder(state);
+      if (planned.length === 0) return;
+      const added = listNewPublished(state, planned);
+      const [first = [], ...others] = Map.groupBy(added, (name) => state.publishers.get(name)).values();
+      const names = isOneUserAtATime ? planned.filter((name) => !others.flat().includes(name)) : planned;
       const replaces = state.certificate?.renewalInfo?.hint?.certificateId;
       let result = deferNewNames(state, names);
       try {
@@ -271,23 +323,33 @@ export class AcmeRenewer {
         if (this.#closing.signal.aborted) return;
         const retryAfterMs = error instanceof AcmeError ? error.retryAfterMs : 0;
         const isRateLimited = error instanceof AcmeError && isRateLimitProblem(error.problem);
-        return this.#saveFailures(state, names, [
-          { name: ORDER_FAILURE_NAME, detail: errorMessage(error), isRateLimited, retryAfterMs },
-        ]);
+        const failure = { name: ORDER_FAILURE_NAME, detail: errorMessage(error), isRateLimited, retryAfterMs };
+        if (issuer === undefined || added.length === 0) return this.#saveFailures(state, names, [failure]);
+        // One user's name can fail the whole order, for example if its domain has reached a rate limit.
+        const isAmbiguous: boolean = others.length > 0 && !isOneUserAtATime;
+        isOneUserAtATime = true;
+        if (isAmbiguous) continue;
+        result = { kind: 'rejected', rejected: first.map((name) => ({ ...failure, name })) };
       }
       if (result.kind === 'issued') return this.#saveCertificate(state, result.certificate);
       await this.#saveFailures(state, names, result.rejected);
     }
   }
 
-  async #saveCertificate(state: AcmeState, issued: Omit<AcmeCertificate, 'orderedMs'>): Promise<void> {
+  async #saveCertificate(state: SharedAcmeState, issued: Omit<AcmeCertificate, 'orderedMs'>): Promise<void> {
     const now = Date.now();
     const { names, notAfterMs } = issued;
     const certificate: AcmeCertificate = { ...issued, orderedMs: [...recentAcmeOrders(state.certificate, now), now] };
     const failures = pruneAcmeFailures(state, now).filter(
       ({ name }) => name !== ORDER_FAILURE_NAME && !names.includes(name),
     );
-    await this.#write(put(ACME_KEYS.certificate, certificate), put(ACME_KEYS.backoff, { failures }));
+    const removed = state.excluded?.filter((name) => state.certificate?.names.includes(name)) ?? [];
+    const charges = addCharges(state, [...listNewPublished(state, names), ...removed], { atMs: now, hasFailed: false });
+    await this.#write(
+      put(ACME_KEYS.certificate, certificate),
+      put(ACME_KEYS.backoff, { failures }),
+      put(ACME_KEYS.charges, charges),
+    );
     const explanationUrl = state.certificate?.renewalInfo?.hint?.explanationUrl;
     this.#options.onEvent({
       kind: 'renewed',
@@ -297,12 +359,18 @@ export class AcmeRenewer {
     });
   }
 
-  async #saveFailures(state: AcmeState, ordered: readonly string[], rejected: readonly RejectedName[]): Promise<void> {
+  async #saveFailures(
+    state: SharedAcmeState,
+    ordered: readonly string[],
+    rejected: readonly RejectedName[],
+  ): Promise<void> {
     const now = Date.now();
     const added = rejected.map((rejection) => nextAcmeFailure(state, rejection, now));
     const replaced = new Set([ORDER_FAILURE_NAME, ...added.map(({ name }) => name)]);
     const all = [...state.failures.filter(({ name }) => !replaced.has(name)), ...added];
-    await this.#write(put(ACME_KEYS.backoff, { failures: pruneAcmeFailures({ ...state, failures: all }, now) }));
+    const failures = pruneAcmeFailures({ ...state, failures: all }, now);
+    const charges = addCharges(state, [...replaced], { atMs: now, hasFailed: true });
+    await this.#write(put(ACME_KEYS.backoff, { failures }), put(ACME_KEYS.charges, charges));
     for (const failure of added) {
       const { name, detail, retryAtMs } = failure;
       const names = name === ORDER_FAILURE_NAME ? ordered.join(' ') : name;
@@ -342,6 +410,11 @@ export class AcmeRenewer {
     await this.#write({ type: 'put', key: ACME_KEYS.account, value, lease: 0n });
     return value;
   }
+}
+
+function planOrder(state: SharedAcmeState): readonly string[] {
+  const now = Date.now();
+  return planAcmeOrder(withoutWaitingPublishers(state, now), now);
 }
 
 /**

@@ -23,8 +23,8 @@ export const MAX_ORDERS_PER_WEEK = 40;
 /** Orders that only remove an excluded name may use half of that reserve. */
 const MAX_ORDERS_WITH_REMOVALS = 45;
 
-const HOUR_MS = 3_600_000;
-const WEEK_MS = 7 * 24 * HOUR_MS;
+export const HOUR_MS = 3_600_000;
+export const WEEK_MS = 7 * 24 * HOUR_MS;
 /** Let's Encrypt allows five failed validations per name per hour. */
 const FIRST_RETRY_MS = 15 * 60_000;
 /** Attempts per hour that may be brought forward. The schedule itself makes at most three in an hour. */

@@ -21,7 +21,7 @@ const keyedHosts = z
   )
   .default([]);
 
-/** Converts a stored user record to the plain form. A plain record is unchanged. */
+/** Converts a stored user record to the plain form, which has one list of publications. A plain record is unchanged. */
 export const toPlainUser = z
   .looseObject({
     name: z.string().transform(unescapeUserName),
@@ -32,10 +32,18 @@ export const toPlainUser = z
     appKeys: keyedHosts,
     passthroughHosts: list,
     limitedPublications: list,
+    expiringPublications: list,
   })
   .transform((user): unknown => ({
     ...user,
-    published: [user.published, user.keyedHosts, user.appKeys, user.passthroughHosts, user.limitedPublications].flat(),
+    published: [
+      user.published,
+      user.keyedHosts,
+      user.appKeys,
+      user.passthroughHosts,
+      user.limitedPublications,
+      user.expiringPublications,
+    ].flat(),
   }));
 
 /** Returns the group that a stored name stands for. */

@@ -508,7 +508,15 @@ export interface Publication {
   /** The networks (CIDR) from which clients may connect. Empty for all. */
   sources: string[];
   /** Whether it is not served for now, because the policy denies it or its user's single sign-on has lapsed. */
-  isSuspended?: boolean | undefined;
+  isSuspended?:
+    | boolean
+    | undefined;
+  /** When the publication itself ends, in RFC 3339 format. Absent if it lasts until it is removed. */
+  expiresAt?:
+    | string
+    | undefined;
+  /** Why the host name has no certificate from the ACME CA, and until when it waits. */
+  certificateProblem?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -560,8 +568,16 @@ export interface PublishRequest {
   limitedTo?:
     | string
     | undefined;
-  /** With `limited_to`: whether the target gets TLS connections undecrypted. */
-  passthrough?: boolean | undefined;
+  /** With `limited_to` or `expiring_to`: whether the target gets TLS connections undecrypted. */
+  passthrough?:
+    | boolean
+    | undefined;
+  /** Ends the publication after this time, at most 366 days. If absent, an existing publication keeps its end. */
+  ttlSeconds?:
+    | number
+    | undefined;
+  /** Replaces `to`, `passthrough_to` and `limited_to` if `ttl_seconds` is set. */
+  expiringTo?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5619,6 +5635,8 @@ function createBasePublication(): Publication {
     isApp: undefined,
     sources: [],
     isSuspended: undefined,
+    expiresAt: undefined,
+    certificateProblem: undefined,
     _unknownFields: {},
   };
 }
@@ -5651,6 +5669,12 @@ export const Publication: MessageFns<Publication> = {
     }
     if (message.isSuspended !== undefined) {
       writer.uint32(72).bool(message.isSuspended);
+    }
+    if (message.expiresAt !== undefined) {
+      writer.uint32(82).string(message.expiresAt);
+    }
+    if (message.certificateProblem !== undefined) {
+      writer.uint32(90).string(message.certificateProblem);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5748,6 +5772,22 @@ export const Publication: MessageFns<Publication> = {
             message.isSuspended = reader.bool();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.expiresAt = reader.string();
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.certificateProblem = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5782,6 +5822,8 @@ export const Publication: MessageFns<Publication> = {
     message.isApp = object.isApp ?? undefined;
     message.sources = object.sources?.map((e) => e) || [];
     message.isSuspended = object.isSuspended ?? undefined;
+    message.expiresAt = object.expiresAt ?? undefined;
+    message.certificateProblem = object.certificateProblem ?? undefined;
     return message;
   },
 };
@@ -6099,6 +6141,8 @@ function createBasePublishRequest(): PublishRequest {
     sources: [],
     limitedTo: undefined,
     passthrough: undefined,
+    ttlSeconds: undefined,
+    expiringTo: undefined,
     _unknownFields: {},
   };
 }
@@ -6122,6 +6166,12 @@ export const PublishRequest: MessageFns<PublishRequest> = {
     }
     if (message.passthrough !== undefined) {
       writer.uint32(48).bool(message.passthrough);
+    }
+    if (message.ttlSeconds !== undefined) {
+      writer.uint32(56).uint32(message.ttlSeconds);
+    }
+    if (message.expiringTo !== undefined) {
+      writer.uint32(66).string(message.expiringTo);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -6195,6 +6245,22 @@ export const PublishRequest: MessageFns<PublishRequest> = {
             message.passthrough = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.ttlSeconds = reader.uint32();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.expiringTo = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6226,6 +6292,8 @@ export const PublishRequest: MessageFns<PublishRequest> = {
     message.sources = object.sources?.map((e) => e) || [];
     message.limitedTo = object.limitedTo ?? undefined;
     message.passthrough = object.passthrough ?? undefined;
+    message.ttlSeconds = object.ttlSeconds ?? undefined;
+    message.expiringTo = object.expiringTo ?? undefined;
     return message;
   },
 };

@@ -404,6 +404,8 @@ export interface Security {
   passthroughHosts: Published[];
   /** The ports and host names that admit only some networks. The other lists leave them out, for older root proxies. */
   limitedPublications: LimitedPublication[];
+  /** The publications with `until_ms`, which a root proxy of 0.8 would serve beyond that time if it lost its registry. */
+  expiringPublications: LimitedPublication[];
   /** The running shares that the policy allows. Older root proxies ignore them, and so serve none. */
   shares: Share[];
   /** The apps that use HTTPS or options, as JSON. `rules` leaves them out, so that an unknown option affects only its app. */
@@ -585,11 +587,13 @@ export interface LimitedPublication {
   published?:
     | Published
     | undefined;
-  /** The networks (CIDR) from which clients may connect. */
+  /** The networks (CIDR) from which clients may connect. Empty for all. */
   sources: string[];
   requiresKey: boolean;
   keys: PublicationKey[];
   passthrough: boolean;
+  /** When the publication ends, in Unix time. */
+  untilMs?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4129,6 +4133,7 @@ function createBaseSecurity(): Security {
     appKeys: [],
     passthroughHosts: [],
     limitedPublications: [],
+    expiringPublications: [],
     shares: [],
     appsWithOptions: "",
     appPins: [],
@@ -4196,6 +4201,9 @@ export const Security: MessageFns<Security> = {
     }
     for (const v of message.limitedPublications) {
       LimitedPublication.encode(v!, writer.uint32(122).fork()).join();
+    }
+    for (const v of message.expiringPublications) {
+      LimitedPublication.encode(v!, writer.uint32(322).fork()).join();
     }
     for (const v of message.shares) {
       Share.encode(v!, writer.uint32(130).fork()).join();
@@ -4367,6 +4375,14 @@ export const Security: MessageFns<Security> = {
             message.limitedPublications.push(LimitedPublication.decode(reader, reader.uint32()));
             continue;
           }
+          case 40: {
+            if (tag !== 322) {
+              break;
+            }
+
+            message.expiringPublications.push(LimitedPublication.decode(reader, reader.uint32()));
+            continue;
+          }
           case 16: {
             if (tag !== 130) {
               break;
@@ -4525,6 +4541,7 @@ export const Security: MessageFns<Security> = {
     message.appKeys = object.appKeys?.map((e) => KeyedHost.fromPartial(e)) || [];
     message.passthroughHosts = object.passthroughHosts?.map((e) => Published.fromPartial(e)) || [];
     message.limitedPublications = object.limitedPublications?.map((e) => LimitedPublication.fromPartial(e)) || [];
+    message.expiringPublications = object.expiringPublications?.map((e) => LimitedPublication.fromPartial(e)) || [];
     message.shares = object.shares?.map((e) => Share.fromPartial(e)) || [];
     message.appsWithOptions = object.appsWithOptions ?? "";
     message.appPins = object.appPins?.map((e) => AppPin.fromPartial(e)) || [];
@@ -5818,7 +5835,15 @@ export const KeyedHost: MessageFns<KeyedHost> = {
 };
 
 function createBaseLimitedPublication(): LimitedPublication {
-  return { published: undefined, sources: [], requiresKey: false, keys: [], passthrough: false, _unknownFields: {} };
+  return {
+    published: undefined,
+    sources: [],
+    requiresKey: false,
+    keys: [],
+    passthrough: false,
+    untilMs: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const LimitedPublication: MessageFns<LimitedPublication> = {
@@ -5837,6 +5862,9 @@ export const LimitedPublication: MessageFns<LimitedPublication> = {
     }
     if (message.passthrough !== false) {
       writer.uint32(40).bool(message.passthrough);
+    }
+    if (message.untilMs !== undefined) {
+      writer.uint32(49).double(message.untilMs);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5902,6 +5930,14 @@ export const LimitedPublication: MessageFns<LimitedPublication> = {
             message.passthrough = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 49) {
+              break;
+            }
+
+            message.untilMs = reader.double();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5934,6 +5970,7 @@ export const LimitedPublication: MessageFns<LimitedPublication> = {
     message.requiresKey = object.requiresKey ?? false;
     message.keys = object.keys?.map((e) => PublicationKey.fromPartial(e)) || [];
     message.passthrough = object.passthrough ?? false;
+    message.untilMs = object.untilMs ?? undefined;
     return message;
   },
 };
