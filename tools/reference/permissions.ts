@@ -82,9 +82,12 @@ function describeRootProxy(): readonly string[] {
   ];
 }
 
-function describePermission({ caller, viaRootProxy, except }: Operation): readonly string[] {
+function describePermission({ caller, acceptsLocalAdmin, viaRootProxy, except }: Operation): readonly string[] {
   const exception = except === undefined ? '' : `; to ${except.what}: ${WEB_UI[except.viaRootProxy]}`;
-  return [CALLERS[caller], WEB_UI[viaRootProxy] + exception];
+  return [
+    CALLERS[caller] + (acceptsLocalAdmin ? `, and ${CALLERS['local-admin']}` : ''),
+    WEB_UI[viaRootProxy] + exception,
+  ];
 }
 
 function describeSize(operation: Operation): string {

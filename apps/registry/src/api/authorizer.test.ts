@@ -61,11 +61,13 @@ for (const method of METHODS) {
     for (const { may, ...caller } of CALLERS) {
       const entries: AuditEntry[] = [];
       const call = () => createAuthorizer(entries).authorize(method, peer(identityUri(caller, DOMAIN)));
-      if (may.includes(method.caller)) call();
+      const isAccepted =
+        may.includes(method.caller) || (method.acceptsLocalAdmin === true && may.includes('local-admin'));
+      if (isAccepted) call();
       else assert.throws(call, DENIED, caller.kind);
       assert.deepEqual(
         entries.map(({ kind, subject, outcome }) => [kind, subject, outcome]),
-        may.includes(method.caller) ? [] : [['request.denied', method.path, 'denied']],
+        isAccepted ? [] : [['request.denied', method.path, 'denied']],
       );
     }
   });

@@ -27,6 +27,7 @@ export interface AuthorizerDeps {
 interface GuardedMethod {
   readonly path: string;
   readonly caller: Role;
+  readonly acceptsLocalAdmin?: true;
   readonly rateLimit?: RateLimits;
 }
 
@@ -91,7 +92,8 @@ export class RegistryAuthorizer {
     if (refusal === ROLLED_BACK) throw rolledBackError();
     if (refusal !== undefined && identity.kind === 'proxy') this.#deps.confirmations.refusedRevoked(identity.proxy);
     if (refusal !== undefined) throw deny(refusal, callers.isDeactivated(actor) ? 'deactivated' : 'revoked');
-    const callerName = this.#findName(identity, role);
+    const localAdmin = method.acceptsLocalAdmin && this.#findName(identity, 'local-admin');
+    const callerName = localAdmin ?? this.#findName(identity, role);
     if (callerName === undefined) throw deny(REQUIREMENTS[role]);
     const site =
       identity.kind === 'proxy' && !SITE_PROXY_METHODS.has(path) ? siteProxies.findSite(callerName) : undefined;

@@ -34,6 +34,8 @@ export type RootProxyAccess = 'never' | 'any-login' | 'recent-login';
 
 export interface Permission<Caller, Request> {
   readonly caller: Caller;
+  /** Whether the local administrator may call this operation for users, too. */
+  readonly acceptsLocalAdmin?: true;
   readonly viaRootProxy: RootProxyAccess;
   /**
    * Overrides `viaRootProxy` when the method is called through its adapter route in the enrolment API. Only that route

@@ -9,6 +9,7 @@ import { CsrError, rootRevocationName } from '@xylem/pki';
 import { SHARE_NODE, decodeShares, evaluatePolicy } from '@xylem/policy';
 import { UserService, selectPage } from '@xylem/wire/admin';
 import type { user as wire } from '@xylem/wire/admin';
+import { ADMIN_PREFIX } from '../../certificates/ca/own-identity.ts';
 import { Collection } from '../../store/collection.ts';
 import { SHARES_PREFIX, decodeShareRecord } from '../../store/records/share-record.ts';
 import type { ShareRecord } from '../../store/records/share-record.ts';
@@ -43,6 +44,7 @@ export const SHARE_OPERATIONS: readonly Operation<AccessServices>[] = [
   operation(UserService.listShares, {
     route: 'GET /v1/shares',
     caller: 'user',
+    acceptsLocalAdmin: true,
     viaRootProxy: 'any-login',
     handle: (request, { activePolicy, shares, callerName, root }) => {
       const mayAudit = activePolicy.mayAudit(callerName);
@@ -54,6 +56,7 @@ export const SHARE_OPERATIONS: readonly Operation<AccessServices>[] = [
   operation(UserService.endShare, {
     route: 'DELETE /v1/shares/{host}',
     caller: 'user',
+    acceptsLocalAdmin: true,
     viaRootProxy: 'any-login',
     mayRemoveAccess: true,
     handle: endShare,
@@ -157,7 +160,8 @@ async function endShare(
   const host = written.toLowerCase();
   await activePolicy.catchUp();
   shares.flush();
-  const owner = (activePolicy.isAdmin(callerName) ? shares.findByHost(host)?.user : undefined) ?? callerName;
+  const isAdmin = callerName.startsWith(ADMIN_PREFIX) || activePolicy.isAdmin(callerName);
+  const owner = (isAdmin ? shares.findByHost(host)?.user : undefined) ?? callerName;
   await retryOnConflict(async () => {
     const read = await openRecords(context).read(`${owner}/${host}`);
     const record = read.record?.ended === undefined ? read.record : undefined;
