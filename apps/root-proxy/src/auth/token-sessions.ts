@@ -13,7 +13,7 @@ import { readClaims } from './statement-claims.ts';
 import { WildcardSessionLimit } from './wildcard-sessions.ts';
 import type { DialAuthorizer, PublishedDial } from '@xylem/proxy/auth/authorizer';
 import type { AuthenticatedUser, ReauthorizeDial, TokenAuthFailure } from '@xylem/proxy/auth/principal';
-import { UNCONFIRMED_PREFIX, findSharedAppHost, isWildcard, encodeNamedApp, findUpstream } from '@xylem/policy';
+import { UNCONFIRMED_PREFIX, findSharedAppHost, isWildcard, encodeDialledApp, findUpstream } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
 
 export interface TokenSessionsDeps extends VerifierOptions {
@@ -238,9 +238,7 @@ export class TokenSessions {
 
   #signDial(session: string, target: Omit<SignedDialFields, 'user'>, appKey: string | undefined): carry.UserRequest {
     const { proxy, authorizer } = this.#deps;
-    const served = appKey === undefined ? undefined : authorizer.served.apps.get(appKey);
-    const isRoute = served?.options?.routes !== undefined && formatTarget(served) !== formatTarget(target);
-    const app = appKey && encodeNamedApp({ ...target, host: appKey, ...(isRoute && { isRoute }) });
+    const app = appKey && encodeDialledApp(appKey, authorizer.served.apps.get(appKey), target);
     return { who: { $case: 'session', value: session }, signature: unsignedDial(proxy, target.port), app };
   }
 

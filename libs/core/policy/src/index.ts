@@ -97,7 +97,7 @@ export { indexIdentityHeaders, listExposedApps } from './rules/identity-headers.
 export type { ExposedApp } from './rules/identity-headers.ts';
 export { withRouteRules } from './rules/route-rules.ts';
 export {
-  encodeNamedApp,
+  encodeDialledApp,
   findUpstream,
   formatRoutes,
   indexRoutes,

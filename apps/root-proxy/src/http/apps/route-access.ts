@@ -1,5 +1,5 @@
 /** The access checks that concern all upstreams of an app together. */
-import { listUpstreams, removeRouteAliases } from '@xylem/policy';
+import { encodeDialledApp, listUpstreams, removeRouteAliases } from '@xylem/policy';
 import type { FoundApp } from '@xylem/policy';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { checkSecondFactor } from '@xylem/proxy/auth/mfa-check';
@@ -36,7 +36,8 @@ export async function checkSecondFactors(
     listUpstreams(app).map(async (target) => {
       const known = await checkSecondFactor(authorizer, principal, target, key);
       if (known !== undefined || !authorizer.hasMfaRule({ ...target, user: principal.user, app: key })) return known;
-      return findSecondFactorDenial(dials, { target, app: key, principal, path: 'web-app', isRecorded: false });
+      const name = encodeDialledApp(key, app, target);
+      return findSecondFactorDenial(dials, { target, app: name, principal, path: 'web-app', isRecorded: false });
     }),
   );
   const denial = denials.find((each) => each !== undefined);

@@ -65,6 +65,12 @@ export function encodeNamedApp(app: Target & Pick<NamedApp, 'host' | 'isRoute'>)
   return `xylem-route-${(hash >>> 0).toString(16).padStart(8, '0')}.${encodeAppKey(app.host)}`;
 }
 
+/** Returns the name with which a dial for an app reaches one of its upstreams. */
+export function encodeDialledApp(key: string, app: WebApp | undefined, target: Target): string {
+  const isRoute = app?.options?.routes !== undefined && formatTarget(app) !== formatTarget(target);
+  return encodeNamedApp({ ...target, host: key, ...(isRoute && { isRoute }) });
+}
+
 export function decodeNamedApp(app: NamedApp): NamedApp {
   const host = decodeAppName(app.host);
   return host === app.host ? app : { ...app, host, isRoute: true };

@@ -27,7 +27,7 @@ export interface AuthenticatedUser {
   /** Signed identity assertion for a web app, or empty if no app is being accessed. */
   readonly assertion: string;
   /** Creates the credentials for one immediate dial. */
-  readonly ask: (target: Pick<SignedDialFields, 'port'>) => carry.UserRequest;
+  readonly ask: (target: Omit<SignedDialFields, 'user'>) => carry.UserRequest;
   /**
    * Creates credentials for a later dial, after checking the token again. Resolves to a failure if that check fails.
    */
