@@ -14,7 +14,7 @@ import { RegistryRequestError } from '@xylem/operations/errors';
 import { parseUntil } from '@xylem/policy';
 import { LabelError, formatLabels, parseLabelKey, parseLabels } from '@xylem/policy/labels';
 import * as z from 'zod';
-import { readAppHost } from '../access/policy/host-names.ts';
+import { readClientHost } from '../access/policy/host-names.ts';
 import { canonicalPlace, parsePublishedTarget } from '../access/publications/publications.ts';
 import { parseSources } from '../accounts/users/publication-sources.ts';
 import { readSshKeys } from '../accounts/users/ssh-key.ts';
@@ -174,7 +174,7 @@ const publication = z
 
 const openIdClient = z
   .strictObject({
-    name: text.transform(checked(readAppHost)),
+    name: text.transform(checked(readClientHost)),
     redirectUris: list(text),
     noSecret: boolean.default(false),
   })
