@@ -65,8 +65,13 @@ export class ShareSession {
     this.login = openIdentity(config);
     this.#owner = readIdentityMetadata(config.identityDir)?.identity;
     // An agent dials one address, so the selector supplies the profile's fallbacks.
+    let failedDials = 0;
     const redirect: TransportSelector['redirect'] = () => {
-      const address = rootProxies(config);
+      // A root proxy of 0.8 accepts the connection and then refuses the tunnel, so each retry starts at another address.
+      if (this.#state === 'offline' && this.#agent?.lastProblem !== undefined) failedDials += 1;
+      const known = rootProxies(config);
+      const first = failedDials % known.length;
+      const address = [...known.slice(first), ...known.slice(0, first)];
       return transport.redirect(address) ?? { address, onSettled: () => undefined };
     };
     this.#transport = new TransportSelector({ ...transport, redirect });

@@ -92,5 +92,7 @@ function toRunningShare(share: Share): RunningShare {
   const { leaf, node, port } = share;
   const hostHeader = `localhost:${port}`;
   const requestHeaders = { 'X-Forwarded-Host': hostHeader, 'X-Forwarded-Proto': 'http' };
-  return { ...share, app: { leaf, node, port, options: { hostHeader, requestHeaders } }, announcedAt: now() };
+  // No other path through Xylem leads to the port, so no user can forge the plain identity headers.
+  const app = { leaf, node, port, plainIdentityHeaders: true, options: { hostHeader, requestHeaders } } as const;
+  return { ...share, app, announcedAt: now() };
 }
