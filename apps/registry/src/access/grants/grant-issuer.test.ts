@@ -27,6 +27,7 @@ async function opened(changes: Partial<GrantIssuerDeps> = {}) {
     },
     ready: async () => true,
     published: () => undefined,
+    findApp: () => undefined,
     findAppAccessEnd: () => Infinity,
     mfaSessions: { peek: () => 0, read: async () => 0 },
     signAssertion: async (user, app) => `${user} at ${app}`,
@@ -132,6 +133,7 @@ test('nothing is signed for a request without a key or a valid name, or before t
 
 test('a failure to sign a leaf policy is reported', async () => {
   const leafPolicies = {
+    isEndedShare: () => false,
     get: () => {
       throw new Error('it is too long');
     },
