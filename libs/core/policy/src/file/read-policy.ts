@@ -43,6 +43,8 @@ interface ValidPolicy {
  */
 const validPolicies = new BoundedMap<string, ValidPolicy>(2);
 
+/** Part of the name of every rule and app that `toStoredText` adds. Users whom such a rule denies see it. */
+export const STAND_IN_MARK = 'needs-xylem-0-9';
 /** Maximum number of errors listed. The rest are only counted. */
 const MAX_PROBLEMS = 50;
 /** Keys whose values are mappings from names that the author chooses. */
@@ -109,7 +111,7 @@ function read(written: string, known: KnownNames | undefined, isNew: boolean): R
   if (problems.length > 0 || !parsed.success) return refuse(problems, document);
   const strays = coverStrayPorts(parsed.data, plain);
   const { policy } = strays;
-  const notices = [...anonymousNotices(plain), ...strays.notices];
+  const notices = [...anonymousNotices(plain), ...standInNotices(policy), ...strays.notices];
   const valid = { written: policy, resolved: resolveApps(policy), notices, isNew };
   validPolicies.set(text, valid);
   return accept(valid, known);
@@ -233,6 +235,12 @@ function coverStrayPorts(policy: Policy, plain: YamlValue): { policy: Policy; no
     return strays.length === 0 || rule.effect === 'allow' ? rule : withStrayPorts(rule, strays);
   });
   return { policy: { ...policy, rules }, notices };
+}
+
+function standInNotices({ rules }: Policy): readonly PolicyWarning[] {
+  if (!rules.some(({ name }) => name === STAND_IN_MARK)) return [];
+  const message = `rule ${STAND_IN_MARK}: an edit through release 0.8 has removed the wildcards and routes of these apps, so they are closed; restore them from the version before that edit in the policy history`;
+  return [{ message, paths: [pathInRule(STAND_IN_MARK, 'apps')] }];
 }
 
 function anonymousNotices(plain: YamlValue): readonly PolicyWarning[] {

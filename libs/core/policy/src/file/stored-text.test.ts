@@ -114,6 +114,7 @@ test('a wildcard can be added again beside the stand-ins that an edit through 0.
   const wildcard = "  '*.preview.example': { upstream: 'web.berlin:80', exclusive: true }\n";
   const { yaml } = toStoredText(`rules: []\napps:\n${wildcard}`);
   assert.equal(read(toStoredText(yaml + wildcard).yaml).apps.size, 4);
+  assert.match(readNewPolicy(yaml).notices.join(), /an edit through release 0\.8 has removed/);
 });
 
 test('more apps than one rule can name are all denied', () => {

@@ -9,13 +9,11 @@ import { decodeAppKey, isWildcard } from '../rules/wildcards.ts';
 import { PolicyDocument } from './document.ts';
 import type { YamlPath } from './document.ts';
 import { formatSubject } from './grammar.ts';
-import { readPolicy } from './read-policy.ts';
+import { STAND_IN_MARK, readPolicy } from './read-policy.ts';
 import { POLICY_LIMITS } from './schema.ts';
 import { applyTextEdits } from './text-edits.ts';
 import type { TextEdit } from './text-edits.ts';
 
-/** Part of the name of every added rule and app. Users whom such a rule denies see it. */
-const STAND_IN_MARK = 'needs-xylem-0-9';
 /** Matches every text with later syntax. A backslash counts too, because escapes can spell any quoted string. */
 const LATER_SYNTAX = /plainIdentityHeaders|routes|sharing|\*\.|xylem-any|\\/i;
 
