@@ -285,6 +285,7 @@ function describeCircumstances({ kind, outcome, details, summary }: AuditLine): 
         details[`${verb}Keys`] ? `${verb} key ${details[`${verb}Keys`]}` : [],
       ),
       ...['sources', 'keySources'].flatMap((name) => (details[name] ? `only from ${details[name]}` : [])),
+      ...(details['until'] ? [`until ${details['until']}`] : []),
     ].join(', ');
   if (kind === 'log.summarized') return `${details['events']} since ${details['from']}: ${details['cause']}`;
   if (kind === 'share.ended') return String(details['cause'] ?? '');
