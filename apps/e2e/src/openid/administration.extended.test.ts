@@ -32,7 +32,7 @@ test("an administrator learns of an app's refusal, of the files that own its cli
   const page = await apps.open(`${apps.origin()}/apps`);
   const press = (name) => page.getByRole('button', { name, exact: true }).click();
   await signIn(page, 'tester');
-  await press('Test: home.localhost');
+  await press('Test now: home.localhost');
   await page.getByText(/Home Assistant.*trusted_proxies/).waitFor();
   await press('OpenID is on: home.localhost');
   await page.getByRole('dialog').getByRole('note').getByText('acme/access').waitFor();

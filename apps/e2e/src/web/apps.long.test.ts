@@ -169,7 +169,7 @@ test('the Apps page shows users and health, edits one field, and shares an app',
   const press = (name) => click(page, name);
   const row = page.getByRole('row', { name: /^notes\.localhost/ });
   await row.getByText('No known problem').waitFor();
-  await press('Test: notes.localhost');
+  await press('Test now: notes.localhost');
   await row.getByText('Answers', { exact: true }).waitFor();
   await press('Edit: notes.localhost');
   await page.getByLabel('Open to').selectOption('Not listed…');

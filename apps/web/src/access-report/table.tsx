@@ -5,6 +5,7 @@ import {
   describeReportPorts,
   formatReportTarget,
 } from '@xylem/audit/access-report';
+import { isShareSite } from '@xylem/policy/shares';
 import type { admin } from '@xylem/wire/admin';
 import type { ComponentChildren } from 'preact';
 import { ShortList } from '../machines/short-list.tsx';
@@ -74,6 +75,7 @@ function ReportRow({ row }: { readonly row: Row }) {
 
 function Validity({ row }: { readonly row: Row }) {
   const { expiresAt, request, approvedBy, reason, approvers, maxDuration } = row;
+  const isShare = row.targets.some(({ site }) => isShareSite(site));
   return (
     <>
       {approvers.length > 0 && (
@@ -86,7 +88,7 @@ function Validity({ row }: { readonly row: Row }) {
           Expiry: <time dateTime={expiresAt}>{formatDateTime(expiresAt)}</time>
         </p>
       )}
-      {expiresAt === '' && approvers.length === 0 && <p>No expiry</p>}
+      {expiresAt === '' && approvers.length === 0 && <p>{isShare ? 'While the share runs' : 'No expiry'}</p>}
       <Note text={describeLimits(row) && `In effect ${describeLimits(row)}`} />
       {request !== '' && (
         <>

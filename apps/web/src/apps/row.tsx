@@ -104,7 +104,7 @@ function Status({ app, mayOpen, untested }: { app: admin.App; mayOpen: boolean }
         </div>
       ))}
       {mayOpen && (
-        <button type="button" class="quiet" aria-label={`Test: ${app.host}`} onClick={() => void test()}>
+        <button type="button" class="quiet" aria-label={`Test now: ${app.host}`} onClick={() => void test()}>
           Test now
         </button>
       )}

@@ -1,5 +1,6 @@
 import { describeActor } from '@xylem/audit/view';
 import { formatTarget } from '@xylem/base';
+import { isShareSite } from '@xylem/policy/shares';
 import { useSignal } from '@preact/signals';
 import { formatApproximateDuration } from '@xylem/status/format';
 import { AccessService } from '@xylem/wire/access';
@@ -63,7 +64,8 @@ function keywordsOf({ source, target, ...actor }: LiveConnection): string {
 }
 
 function targetOf(target: LiveConnection['target']): string {
-  return target === undefined ? '' : formatTarget(target);
+  if (target === undefined) return '';
+  return isShareSite(target.leaf) ? `a share of port ${target.port}` : formatTarget(target);
 }
 
 /** Limits the rendered rows to keep the list responsive. Search finds the rest. */

@@ -32,7 +32,7 @@ export function PublishedScreen() {
         </>
       }
     >
-      <Section title="Published ports" description="Anyone can reach them through the root proxy, without signing in.">
+      <Section title="Published ports" description="Services of nodes that clients reach without signing in.">
         <QueryResult query={publications} what="published ports">
           {(all) => {
             const found = all.filter((each) =>

@@ -8,6 +8,8 @@ const CHANGE_KINDS: readonly AuditKind[] = [
   'resources.applied',
   'http2.set',
   'user.published',
+  'share.started',
+  'share.ended',
   'access.approved',
   'access.denied',
   'access.revoked',

@@ -12,7 +12,7 @@ export interface AuditSession {
   readonly delegate: string;
   /** The name of the key with which a visitor opened the user's published host. */
   readonly publishedKey: string;
-  /** The node and port. */
+  /** The node and port, or the host name of a share. */
   readonly node: string;
   readonly labels: readonly string[];
   /** The Unix or database account. */
@@ -158,7 +158,7 @@ function describeSession(
     user: first.actor.replace(/^user\//, ''),
     delegate: listField(events, 'delegate').join(','),
     publishedKey: listField(events, 'publishedKey').join(','),
-    node: first.subject,
+    node: readField(first, 'share') || first.subject,
     labels: listField([first], 'labels'),
     account,
     databaseRoles: roles.length > 0 ? roles : listField(events, 'databaseRoles'),

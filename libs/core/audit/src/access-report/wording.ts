@@ -1,4 +1,5 @@
 import { truncateToSeconds } from '@xylem/base';
+import { isShareSite } from '@xylem/policy/shares';
 import type { admin } from '@xylem/wire/admin';
 
 type Row = admin.AccessReportRow;
@@ -52,6 +53,7 @@ export function describeLimits({ since, until }: Pick<Row, 'since' | 'until'>): 
 }
 
 export function formatReportTarget({ node, site }: admin.AccessReportTarget): string {
+  if (isShareSite(site)) return "a user's computer";
   return /[.:/]/.test(node) ? `${node} at ${site}` : `${node}.${site}`;
 }
 

@@ -17,11 +17,7 @@ export function describePorts(ranges: readonly PortRange[]): { ports: string[]; 
 
 /** Summarizes what a rule selects, such as `env=prod` or `db-* at berlin`. */
 export function describeScope({ targets, leaves, labels, databaseRoles, apps }: Rule): string {
-  if (apps !== undefined)
-    return listFirst(
-      apps.map(({ host }) => host),
-      MAX_NAMED,
-    );
+  if (apps !== undefined) return listFirst([...new Set(apps.map(({ host }) => host))], MAX_NAMED);
   const list = (names: readonly string[]): string =>
     names.includes('*') && names.length === 1 ? '' : listFirst(names, MAX_NAMED);
   const nodes = list([...new Set(targets.map(({ node }) => formatTargetPattern({ node, ports: undefined })))]);
