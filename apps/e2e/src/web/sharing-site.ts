@@ -6,7 +6,6 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { get } from 'node:https';
-import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
@@ -65,7 +64,12 @@ export class SharingSite {
   static async start(policy: string, proxyCount = 1, keys: object = {}): Promise<SharingSite> {
     const root = await freeAddress();
     const registry = { keys: { root, ...keys }, env: {} };
-    const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy, registry });
+    const deployment = await JoinedDeployment.create({
+      certificateTtlMs: 3_600_000,
+      policy,
+      registry,
+      isAudited: true,
+    });
     const site = new SharingSite(deployment);
     await deployment.startRegistry();
     const web = await writeTrustedCertificate(deployment.directory, ['127.0.0.1', '*.share.localhost']);
@@ -123,7 +127,7 @@ export class SharingSite {
   /** Sends a request to the last root proxy, and resolves with the status and the body. */
   async visit(host: string, path = '/', headers: Readonly<Record<string, string>> = {}): Promise<string> {
     const port = this.proxies.at(-1)?.addresses.public.split(':')[1];
-    const to = { host: '127.0.0.1', port, servername: isIP(host) ? '' : host, ca: await readTrustedCa(), agent: false };
+    const to = { host: '127.0.0.1', port, servername: host, ca: await readTrustedCa(), agent: false };
     const request = get({ ...to, path, headers: { host: `${host}:${port}`, ...headers } });
     const [response] = (await once(request, 'response')) as [IncomingMessage];
     return `${response.statusCode} ${await text(response)}`;
