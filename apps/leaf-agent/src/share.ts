@@ -77,10 +77,10 @@ export class ShareAgent {
   }
 }
 
-/** Whether a program accepts connections on the port, at either loopback address. */
+/** Whether a program listens on the port, at either loopback address. One that is too busy to accept counts. */
 export async function isListening(port: number): Promise<boolean> {
   const signal = AbortSignal.timeout(PROBE_TIMEOUT_MS);
   const result = await connectNode({ address: { host: LOOPBACK, port }, timeoutMs: PROBE_TIMEOUT_MS, signal });
   if (result.kind === 'connected') result.socket.destroy();
-  return result.kind === 'connected';
+  return result.kind === 'connected' || result.outcome === 'timed-out';
 }

@@ -85,7 +85,7 @@ describe('xylem share', { concurrency: true }, () => {
     });
 
     for (const [user, end, cause] of [
-      ['leaves', () => site.xylem('logout', 'leaves'), /logged out|not logged in|log in again/],
+      ['leaves', () => site.xylem('logout', 'leaves'), /logged out|log in again/],
       ['disabled', () => site.deployment.administer('users', 'disable', 'disabled'), /account is disabled/],
       ['forbidden', () => site.setPolicy(BASE_POLICY), /policy does not let you share/],
     ] as const) {
@@ -101,6 +101,7 @@ describe('xylem share', { concurrency: true }, () => {
 
     test('survives the loss of the registry and of the only root proxy', async () => {
       const share = await site.share(`${port} --public`);
+      assert.equal(await site.visit(share.host), '200 up');
       const { deployment } = site;
       for (const name of ['r1', 'p1']) {
         const service = deployment.services.findLast((each) => each.name === name);

@@ -14,7 +14,7 @@ import type { tunnel } from '@xylem/wire';
 import { UserService } from '@xylem/wire/admin';
 import type { user } from '@xylem/wire/admin';
 import { toAdminError } from '@xylem/client/admin/admin-client';
-import { openIdentity, proxyTo, rootProxies } from '@xylem/client/cluster/root-proxy-client';
+import { assertLoggedIn, openIdentity, proxyTo, rootProxies } from '@xylem/client/cluster/root-proxy-client';
 import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import type { ClientConfig, loadTransportSettings } from '@xylem/client/profiles/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -140,11 +140,11 @@ export class ShareSession {
 
   async #renew(): Promise<StartedShare> {
     const { config, wanted } = this.#options;
-    // The long-lived source keeps the last certificate, even after a logout has deleted the files.
-    openIdentity(config).close();
+    // `login` keeps its last certificate even after a logout, which may not have reached a registry.
     if (readIdentityMetadata(config.identityDir)?.identity !== this.#owner)
-      throw new CommandError(STATUS.denied, 'the share has ended, because another user logged in to this profile');
+      throw new CommandError(STATUS.denied, 'the share has ended, because you logged out');
     this.login.reload();
+    assertLoggedIn(this.login, config.identityDir);
     const { cert: loginCertificate } = this.login.current();
     const request = loginCertificate === this.#certifiedBy ? '' : this.#csr.request;
     const message = { ...wanted, request, runId: this.#runId, isRepeat: this.#started !== undefined };
