@@ -13,7 +13,7 @@ import { LONG_WAIT, eventually } from '@xylem/testkit/eventually';
 import { fetchThrough } from '../openid/relying-party.ts';
 
 const POLICY = `apps:
-  '*.preview.test': { upstream: 'web.old:80', exclusive: true }
+  '*.preview.test': { upstream: 'web.old:80', exclusive: true, routes: { /api: 'api.old:80' } }
   wiki.test: web.old:80
 rules:
   - { name: previews, allow: [tester], apps: ['*.preview.test', wiki.test] }`;
@@ -33,14 +33,16 @@ for (const release of AGENT_RELEASES)
     const old = (await deployment.startProxy('old')).addresses.public;
     deployment.program = await shippedReleaseCommand(release);
     await deployment.joinAgent('old', 'a1', root);
-    const nodes = [{ name: 'web', port: 80, address: `127.0.0.1:${(server.address() as AddressInfo).port}` }];
+    const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+    const nodes = ['web', 'api'].map((name) => ({ name, port: 80, address }));
     await deployment.startAgent('old', 'a1', root, { nodes });
     const token = readFileSync(join(deployment.userDir, 'access-token'), 'utf8').trim();
     const headers = { 'xylem-authorization': `Bearer ${token}` };
-    const isServed = async (proxy: string, host: string): Promise<boolean> =>
-      (await (await fetchThrough(proxy, `https://${host}/`, { headers })).text()) === 'the app';
+    const isServed = async (proxy: string, host: string, path = '/'): Promise<boolean> =>
+      (await (await fetchThrough(proxy, `https://${host}${path}`, { headers })).text()) === 'the app';
 
     await eventually(() => isServed(root, 'pr-1.preview.test'), LONG_WAIT);
+    assert.equal(await isServed(root, 'pr-1.preview.test', '/api'), true);
     await eventually(() => isServed(old, 'wiki.test'), LONG_WAIT);
     for (const host of ['pr-1.preview.test', 'xylem-any.preview.test']) assert.equal(await isServed(old, host), false);
   });

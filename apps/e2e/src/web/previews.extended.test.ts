@@ -64,6 +64,12 @@ test('two previews behind Traefik', async (t) => {
     rmSync(home, { recursive: true });
   });
   const urlOf = (name: string): string => `https://${name}.${DOMAIN}:${site.port}/`;
+  const refusalOf = async (line: string): Promise<string> => {
+    const login = ['--root', `127.0.0.1:${site.port}`, '--identity-dir', site.deployment.userDir];
+    const { status, err } = await site.deployment.xylem([...line.split(' '), ...login]);
+    assert.notEqual(status, 0, line);
+    return err;
+  };
   const token = await site.addUser('dana');
   const statusForDana = async (name: string): Promise<number> => {
     const headers = { 'xylem-authorization': `Bearer ${token}` };
@@ -72,13 +78,13 @@ test('two previews behind Traefik', async (t) => {
 
   await t.test('overlaps are refused in both directions', async () => {
     await site.xylem(`publish hook.${DOMAIN}:app.berlin:80`);
-    assert.match(await site.xylem(`apps add ${KEY} app.berlin:80`, 1), /overlaps a publication: hook\./);
+    assert.match(await refusalOf(`apps add ${KEY} app.berlin:80`), /overlaps a publication: hook\./);
     await site.xylem(`publish rm hook.${DOMAIN}`);
     await site.xylem(`addresses add lb.corp.localhost:${site.port}`);
-    assert.match(await site.xylem('apps add *.corp.localhost app.berlin:80', 1), /overlaps a name of the server/);
+    assert.match(await refusalOf('apps add *.corp.localhost app.berlin:80'), /overlaps a name of the server/);
     assert.doesNotMatch(await site.xylem(`apps add ${KEY} app.berlin:80 --open-to dana`), /no trusted certificate/);
     for (const line of [`publish hook.${DOMAIN}:app.berlin:80`, `addresses add lb.${DOMAIN}:${site.port}`])
-      assert.match(await site.xylem(line, 1), /taken by the wildcard app/);
+      assert.match(await refusalOf(line), /taken by the wildcard app/);
   });
 
   await t.test('what belongs to one host name is refused', async () => {
@@ -88,7 +94,7 @@ test('two previews behind Traefik', async (t) => {
       `apps set ${KEY} --sign-in-ttl 7d`,
       `apps openid add ${KEY} --redirect-uri https://pr-1.${DOMAIN}/callback`,
     ])
-      assert.match(await site.xylem(line, 1), /the wildcard app \S+ cannot have/);
+      assert.match(await refusalOf(line), /the wildcard app \S+ cannot have/);
   });
 
   await t.test('one sign-in opens both, and neither gets the cookies or the requests of the other', async () => {
@@ -122,7 +128,7 @@ test('two previews behind Traefik', async (t) => {
     writeFileSync(files, (await site.deployment.administer('export')).out);
     assert.match(readFileSync(files, 'utf8'), /\*\.preview\.localhost/);
     assert.doesNotMatch(readFileSync(files, 'utf8'), /xylem-any/);
-    await site.deployment.administer('diff', '-f', files);
+    await site.deployment.administer('diff', files);
   });
 
   await t.test('doctor names a wildcard that the certificate does not cover', async () => {
