@@ -92,7 +92,7 @@ test('two previews behind Traefik', async (t) => {
       `apps share ${KEY}`,
       `apps set ${KEY} --public`,
       `apps set ${KEY} --sign-in-ttl 7d`,
-      `apps openid add ${KEY} --redirect-uri https://pr-1.${DOMAIN}/callback`,
+      `apps openid add ${KEY} --redirect /callback`,
     ])
       assert.match(await refusalOf(line), /the wildcard app \S+ cannot have/);
   });

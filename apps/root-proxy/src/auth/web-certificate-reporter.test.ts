@@ -17,6 +17,7 @@ function open(failures: number[]) {
   };
   const source = {
     describeFiles: () => ({ coveredNames: state.names, notAfterMs: 1 }),
+    listWildcards: () => [],
     onFilesChanged: (listener) => (state.renew = listener),
   };
   new WebCertificateReporter(link, source).report();

@@ -12,14 +12,14 @@ const MAX_NAMES = 200;
 /** Tells the registries which names this root proxy serves with `web.cert`, so that ACME leaves those names out. */
 export class WebCertificateReporter {
   readonly #link: Pick<RegistryChannel, 'unary' | 'silence'>;
-  readonly #source: Pick<WebCertificateSource, 'describeFiles'>;
+  readonly #source: Pick<WebCertificateSource, 'describeFiles' | 'listWildcards'>;
   /** Reports are sent in turn, so that an earlier one cannot overwrite a later one. */
   #isSending = false;
   #isDue = false;
 
   constructor(
     link: Pick<RegistryChannel, 'unary' | 'silence'>,
-    source: Pick<WebCertificateSource, 'describeFiles' | 'onFilesChanged'>,
+    source: Pick<WebCertificateSource, 'describeFiles' | 'listWildcards' | 'onFilesChanged'>,
   ) {
     this.#link = link;
     this.#source = source;
@@ -39,7 +39,13 @@ export class WebCertificateReporter {
       const files = this.#source.describeFiles();
       const { coveredNames = [], notAfterMs = 0 } = files ?? {};
       const servesEveryName = files !== undefined && files.coveredNames === undefined;
-      const request = { names: coveredNames.slice(0, MAX_NAMES), notAfterMs: BigInt(notAfterMs), servesEveryName };
+      const wildcards = servesEveryName && this.#source.listWildcards().slice(0, MAX_NAMES).join(' ');
+      const request = {
+        names: coveredNames.slice(0, MAX_NAMES),
+        notAfterMs: BigInt(notAfterMs),
+        servesEveryName,
+        ...(wildcards && { wildcards }),
+      };
       await this.#link.unary(RegistryService.reportWebCertificate, request).catch(async (error: unknown) => {
         const isSiteProxy = error instanceof StatusError && error.code === Status.UNIMPLEMENTED;
         // A site proxy has nothing to report, and the next session reports anyway.

@@ -134,6 +134,11 @@ export class WebCertificateSource {
     return { notBeforeMs: validFromDate.getTime(), notAfterMs: validToDate.getTime(), coveredNames };
   }
 
+  /** Returns the wildcards among the DNS names in the local files. */
+  listWildcards(): readonly string[] {
+    return this.#fromFiles?.names.filter((name) => name.startsWith('*.')) ?? [];
+  }
+
   /** Calls the listener after renewed files have been loaded. */
   onFilesChanged(listener: () => void): void {
     this.#files?.onChange(listener);

@@ -11,6 +11,8 @@ const reportSchema = z.object({
   names: z.array(z.string()),
   notAfterMs: z.number(),
   servesEveryName: z.boolean().optional(),
+  /** With `servesEveryName`, for wildcard apps only. They are kept out of `names`, which decide what ACME orders. */
+  wildcards: z.array(z.string()).optional(),
 });
 
 type ListProxies = () => Pick<wire.ListServicesResponse, 'runningProxies' | 'stoppedProxies'> & {
@@ -31,9 +33,17 @@ export class SuppliedCertificates {
   }
 
   /** Rejects with a StoreDownError. */
-  async report(proxy: string, { names, notAfterMs, servesEveryName }: wire.ReportWebCertificateRequest): Promise<void> {
+  async report(proxy: string, request: wire.ReportWebCertificateRequest): Promise<void> {
+    const { names, notAfterMs, servesEveryName } = request;
+    const wildcards = request.wildcards?.split(' ');
     if (names.length > 0 || servesEveryName === true)
-      await this.#reports.put(proxy, { proxy, names: [...names], notAfterMs: Number(notAfterMs), servesEveryName });
+      await this.#reports.put(proxy, {
+        proxy,
+        names: [...names],
+        notAfterMs: Number(notAfterMs),
+        servesEveryName,
+        wildcards,
+      });
     else if (this.#reports.peek(proxy) !== undefined) await this.#reports.delete(proxy);
   }
 
@@ -57,7 +67,9 @@ export class SuppliedCertificates {
     const proxies = (scope === 'running' && running.some(isUnbound) ? running : [...running, ...stopped]).filter(
       isUnbound,
     );
-    const lists = proxies.map((name) => reports.find(({ proxy }) => proxy === name)?.names ?? []);
-    return lists.length === 0 ? [] : hosts.filter((host) => lists.every((names) => coversHost(names, host)));
+    const own = proxies.map((name) => reports.find(({ proxy }) => proxy === name));
+    const isCovered = (host: string): boolean =>
+      own.every((report) => coversHost(report?.names ?? [], host) || report?.wildcards?.includes(host) === true);
+    return own.length === 0 ? [] : hosts.filter(isCovered);
   }
 }

@@ -508,7 +508,11 @@ export interface ReportWebCertificateRequest {
   /** The certificate's expiry in Unix milliseconds. */
   notAfterMs: bigint;
   /** Whether `web.cert` is set without `web.onlyCoveredNames`. */
-  servesEveryName?: boolean | undefined;
+  servesEveryName?:
+    | boolean
+    | undefined;
+  /** With `serves_every_name`, the wildcards among the certificate's DNS names, separated by spaces. */
+  wildcards?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5004,7 +5008,7 @@ export const AppPin: MessageFns<AppPin> = {
 };
 
 function createBaseReportWebCertificateRequest(): ReportWebCertificateRequest {
-  return { names: [], notAfterMs: 0n, servesEveryName: undefined, _unknownFields: {} };
+  return { names: [], notAfterMs: 0n, servesEveryName: undefined, wildcards: undefined, _unknownFields: {} };
 }
 
 export const ReportWebCertificateRequest: MessageFns<ReportWebCertificateRequest> = {
@@ -5020,6 +5024,9 @@ export const ReportWebCertificateRequest: MessageFns<ReportWebCertificateRequest
     }
     if (message.servesEveryName !== undefined) {
       writer.uint32(24).bool(message.servesEveryName);
+    }
+    if (message.wildcards !== undefined) {
+      writer.uint32(34).string(message.wildcards);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5069,6 +5076,14 @@ export const ReportWebCertificateRequest: MessageFns<ReportWebCertificateRequest
             message.servesEveryName = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.wildcards = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5099,6 +5114,7 @@ export const ReportWebCertificateRequest: MessageFns<ReportWebCertificateRequest
       ? BigInt(object.notAfterMs)
       : 0n;
     message.servesEveryName = object.servesEveryName ?? undefined;
+    message.wildcards = object.wildcards ?? undefined;
     return message;
   },
 };
