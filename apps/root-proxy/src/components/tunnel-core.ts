@@ -57,8 +57,7 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
     { runner, lanePool, leaves, recorder, tracing: telemetry.tracing, link, revoked, shares: authorizer.served.shares },
   );
   const findOffline = tunnelServer.inventory.findOffline.bind(tunnelServer.inventory);
-  const isStarting = (leaf: string): boolean => authorizer.served.shares.isStarting(leaf);
-  const routes = { tunnels: leaves, runner, peers, lanePool, findOffline, isStarting };
+  const routes = { tunnels: leaves, runner, peers, lanePool, findOffline };
   const dials = makeRouter(context, link, { authorizer, sessions, onTraffic, ...routes });
   authorizer.findIsCluster = (leaf) => tunnelServer.findIsCluster(leaf);
   authorizer.findIsDatabase = (leaf, node) => tunnelServer.findIsDatabase(leaf, node);
@@ -123,7 +122,8 @@ function makeRouter(
     requiredAudit: config.audit.required ? audit : undefined,
     findCutOff: link.isSiteProxy ? () => findCutOff(link) : undefined,
   };
-  return new DialRouter({ self: proxy, limits, deps, tracing: telemetry.tracing, recorder });
+  const isStarting = (leaf: string): boolean => deps.authorizer.served.shares.isStarting(leaf);
+  return new DialRouter({ self: proxy, limits, deps: { ...deps, isStarting }, tracing: telemetry.tracing, recorder });
 }
 
 function makeRunner({ proxy, config }: BuildContext): ProxyRunner {
