@@ -58,7 +58,8 @@ test('two previews behind Traefik', async (t) => {
   const requests: string[] = [];
   const web = await writeTrustedCertificate(home, ['localhost', '127.0.0.1', KEY]);
   const ports = [await startIngress(t, home, requests)];
-  const [site, browser] = await Promise.all([startAppSiteAt(await freeAddress(), {}, ports, {}, web), openBrowser()]);
+  const root = await freeAddress();
+  const [site, browser] = await Promise.all([startAppSiteAt(root, {}, ports, {}, web), openBrowser()]);
   t.after(async () => {
     await Promise.all([browser.close(), site.deployment.close()]);
     rmSync(home, { recursive: true });

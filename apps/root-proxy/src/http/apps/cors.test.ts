@@ -18,7 +18,13 @@ function request(line: string, others = {}, options = {}) {
   const [method, site, mode, destination] = line.split(' ');
   const headers = { 'sec-fetch-site': site, 'sec-fetch-mode': mode, 'sec-fetch-dest': destination, ...others };
   const place = { scheme: 'https', host: 'app.example', authority: 'app.example', path: '/a%2F?b' };
-  return { ...place, app: { options }, publications: [], exchange: { method, headers, fields: [] } };
+  return {
+    ...place,
+    key: place.host,
+    app: { leaf: 'berlin', options },
+    publications: [],
+    exchange: { method, headers, fields: [] },
+  };
 }
 
 test('another origin may link to an app, and needs the exception that the refusal names for anything else', () => {
