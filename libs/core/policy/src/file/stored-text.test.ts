@@ -83,7 +83,7 @@ test('the stored text has no later syntax, allows nothing more, and comes back w
     // Release 0.8 derives only the rules that close the ports of exclusive apps.
     const old = {
       ...stored,
-      rules: stored.rules.filter(({ isDerived, name }) => !isDerived || /^exclusive/.test(name)),
+      rules: stored.rules.filter(({ isDerived, name }) => !isDerived || name.startsWith('exclusive')),
     };
     const isLater = (host: string): boolean =>
       host.startsWith('*') || written.apps.get(host)?.options?.routes !== undefined;
