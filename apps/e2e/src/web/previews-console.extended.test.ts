@@ -5,6 +5,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import type { TestContext } from 'node:test';
 import { openBrowser } from '@xylem/e2e-kit/browser';
 import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
 import { childEnvironment } from '@xylem/harness';
@@ -49,6 +50,16 @@ async function confirm(page: Page, expected: RegExp): Promise<void> {
 async function expectPage(page: Page, host: string, path: string, upstream: string): Promise<void> {
   await visit(page, path, host);
   await page.getByText(`${upstream} ${path}`, { exact: true }).waitFor();
+}
+
+async function startShare(t: TestContext): Promise<RunningShare> {
+  const { program, directory } = site.deployment;
+  const where = ['--root', `127.0.0.1:${site.port}`, '--identity-dir', join(directory, 'dana')];
+  const command = [...program, 'share', String(ports[1]), '--to', 'tester', '--key', ...where];
+  const share = new RunningShare(command, { ...childEnvironment(), HOME: directory });
+  t.after(() => share.child.kill('SIGKILL'));
+  await share.shows(/https:\/\/.*\n/);
+  return share;
 }
 
 before(async () => {
@@ -120,12 +131,7 @@ test('an administrator allows sharing, sees a share and ends it; an auditor only
   await press(admin, 'Review');
   await confirm(admin, /Gains\s+group:dev.*share\.localhost/s);
 
-  const { program, directory } = site.deployment;
-  const where = ['--root', `127.0.0.1:${site.port}`, '--identity-dir', join(directory, 'dana')];
-  const command = [...program, 'share', String(ports[1]), '--to', 'tester', '--key', ...where];
-  const share = new RunningShare(command, { ...childEnvironment(), HOME: directory });
-  t.after(() => share.child.kill('SIGKILL'));
-  await share.shows(/https:\/\/.*\n/);
+  const share = await startShare(t);
   await expectPage(dana, share.host, '/mine', 'api');
   await expectPage(admin, share.host, '/hers', 'api');
 
@@ -175,7 +181,10 @@ test('an administrator allows sharing, sees a share and ends it; an auditor only
   assert.doesNotMatch(await site.xylem('policy get'), /sharing/);
 });
 
-test("a sign-out reaches the wildcard's names and the share's", async () => {
+test("a sign-out reaches the wildcard's names and a running share's", async (t) => {
+  await site.xylem('policy sharing group:dev share.localhost users,key');
+  assert.match(await site.xylem('policy ls'), /group:dev +share +- +under share.localhost: users,key/);
+  await startShare(t);
   const told = ['pr-1.preview.localhost', '.share.localhost'].map((host) =>
     dana.waitForRequest((request) => request.url().endsWith(`${host}:${site.port}/.xylem/leave`)),
   );

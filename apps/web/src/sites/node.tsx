@@ -1,6 +1,5 @@
 import { signal } from '@preact/signals';
 import { exampleNetworkHost, formatPort, isUdp, parsePortRange } from '@xylem/base';
-import { isWildcard } from '@xylem/policy/wildcards';
 import { useEffect } from 'preact/hooks';
 import { formatHost, linkToFiles } from '../files/location.ts';
 import { session } from '../session.ts';
@@ -66,7 +65,8 @@ export function NodeActions({ site, node }: NodeProps) {
   const notice = remark && <span class="restriction">{remark}</span>;
   if (absence || isInaccessible) return <span class="actions">{notice}</span>;
   // Hide the app, terminal and file buttons if the node is closed or locked, because a browser cannot reach it.
-  const apps = restriction ? [] : appsAt(host).filter((app) => !isWildcard(app));
+  // A wildcard has no address. Importing `isWildcard` would add a file to the first screen.
+  const apps = restriction ? [] : appsAt(host).filter((app) => !app.startsWith('*.'));
   const [shell] = listSshPorts(node);
   return (
     <span class="actions" onClick={() => markAsRecent(site)}>
