@@ -46,10 +46,10 @@ export const ACCESS_PATHS: Readonly<Record<AccessPath, readonly [Path, ...Path[]
   'terminal-takeover': ['terminal-reattach'],
   'terminal-watch': ['terminal-watch'],
   files: ['files'],
-  'web-app': ['web-app', 'web-app-ingress', 'openid'],
+  'web-app': ['web-app', 'web-app-ingress', 'web-app-wildcard', 'web-app-route', 'share', 'openid'],
   'http-connect': ['http-connect'],
   'published-port': ['published-tcp', 'published-udp', 'published-passthrough'],
-  'published-host': ['published-host', 'published-app'],
+  'published-host': ['published-host', 'published-app', 'share-key', 'share-public'],
 };
 
 export const POLICY_KEYS: Readonly<Record<PolicyKey, keyof Policy>> = {
@@ -61,6 +61,7 @@ export const POLICY_KEYS: Readonly<Record<PolicyKey, keyof Policy>> = {
   apps: 'apps',
   cutOpenConnections: 'cutOpenConnections',
   recordings: 'recordings',
+  sharing: 'sharing',
 };
 
 export const RULE_KEYS: Readonly<Record<RuleKey, keyof Rule | Rule['effect']>> = {
@@ -206,6 +207,9 @@ export const USER_METHODS: Readonly<Record<keyof typeof UserService, Coverage>> 
   unpublish: ['unpublish'],
   createPublicationKey: ['publish'],
   revokePublicationKey: ['unpublish'],
+  startShare: ['startShare'],
+  listShares: READS,
+  endShare: ['endShare'],
 };
 
 /** Every change of access is audited, so this table also covers what users do themselves and what time does. */
@@ -237,7 +241,9 @@ export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
   'user.invitation': ['acceptInvitation'],
   'user.credentials': ['passwd', 'addSshKey', 'verify'],
   'user.passkeys': ['changePasskeys'],
-  'user.published': ['publish', 'unpublish'],
+  'user.published': ['publish', 'unpublish', 'expirePublication'],
+  'share.started': ['startShare'],
+  'share.ended': ['endShare'],
   'user.removed': ['removeUser'],
   'user.deactivated': ['scimSetActive'],
   'user.reactivated': ['scimSetActive'],

@@ -13,8 +13,10 @@ import { ModelDeployment } from './driver/deployment.ts';
 import type { Topology } from './driver/deployment.ts';
 import { findDatabaseLeftovers, findUnixLeftovers } from './driver/leftovers.ts';
 import { CONTAINER } from './driver/paths/kubectl.ts';
+import { findShareLeftovers } from './driver/shares.ts';
 import { isWebApp } from './oracle/connections.ts';
 import { applyStep, expectStep } from './oracle/oracle.ts';
+import { isShare } from './oracle/shares.ts';
 import { createState } from './oracle/state.ts';
 import type { State } from './oracle/state.ts';
 import type { Attempt, Expectation, Fate, RecordingKind, Step } from './oracle/steps.ts';
@@ -170,7 +172,8 @@ export class ModelRun {
     let found: readonly string[] = [];
     for await (const _ of this.#tries()) {
       const inDatabase = this.#hasUsedDatabase ? await findDatabaseLeftovers(nodes, this.#state) : [];
-      if ((found = [...inDatabase, ...findUnixLeftovers(nodes, this.#state)]).length === 0) break;
+      const commands = findShareLeftovers(this.#deployment, this.#state);
+      if ((found = [...inDatabase, ...findUnixLeftovers(nodes, this.#state), ...commands]).length === 0) break;
     }
     if (found.length > 0) throw new Disagreement(formatStep(step), 'nothing left behind', found.join('; '));
   }
@@ -212,7 +215,7 @@ export class ModelRun {
       last = formatObservation(seen);
       if (seen.kind === 'allowed') seen.channel?.close();
       // An app must never be told a wrong name or group, even if a later request would be right.
-      const tellsApp = 'open' in step && (isWebApp(step.open) || step.open === 'openid');
+      const tellsApp = 'open' in step && (isWebApp(step.open) || isShare(step.open) || step.open === 'openid');
       if ('do' in step || (tellsApp && seen.kind === 'allowed' && expected.isAllowed)) break;
     }
     throw new Disagreement(formatStep(step), formatExpectation(expected), last);

@@ -25,7 +25,7 @@ import type { Action, Actions, NewUser } from '../oracle/steps.ts';
 import { CERTIFICATE_KEY, HOME_KEY, PATH_KEY, PUBLIC_KEY, keysOf } from '../oracle/world.ts';
 import { applyChange, applyHost } from './apply.ts';
 import { distrustCa, finishRotation, rotateCa } from './ca.ts';
-import { HOME_ADDRESS, refused } from './channel.ts';
+import { HOME_ADDRESS, Refusal, refused } from './channel.ts';
 import type { Observation } from './channel.ts';
 import { delegate, revokeDelegation } from './delegations.ts';
 import { BRIEF_APPROVAL_MS, BRIEF_MS, SITE_PROXY, TOKYO_PROXY, WORKLOAD_RULE } from './deployment.ts';
@@ -35,6 +35,7 @@ import { forgetCertificates } from './paths/cli.ts';
 import { putClient } from './paths/openid.ts';
 import { APP_HOSTS, KEEPER, formatPolicy, formatEdit } from './policy-text.ts';
 import { deleteScimResources, deleteScimUser, setScimActive, setScimGroup } from './scim.ts';
+import { endShare, startShare } from './shares.ts';
 import { shareInWebUi, unshareInWebUi } from './web-keys.ts';
 import { applyForm } from '../oracle/forms.ts';
 
@@ -366,6 +367,14 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   },
   unpublish: ({ people, places }, { login, place, key }) =>
     sendPublishRequest(people.session(login).directory, { remove: places[place], key }),
+  async expirePublication({ people, places, nodes }, { login, place }, { published }) {
+    const to = nodes.locate(published.get(place)?.target ?? 'web:echo').text;
+    const request = { at: places[place], to, passthrough: place === 'published-passthrough', ttlSeconds: 1 };
+    await sendPublishRequest(people.session(login).directory, request);
+    await sleep(request.ttlSeconds * 1_000);
+  },
+  startShare,
+  endShare,
   revokeKeys: (deployment, { except }, state) => applyHost(deployment, state, [except]),
   applyOldFiles: (deployment, _, state) => applyHost(deployment, state),
   apply: applyChange,
@@ -487,6 +496,7 @@ export async function performAction<Kind extends keyof Actions>(
     const result = await performers[action.do](deployment, action, state);
     return { kind: 'allowed', detail: typeof result === 'string' ? result : undefined };
   } catch (error) {
+    if (error instanceof Refusal) return refused(error.message);
     if (error instanceof EnrolmentError && error.stage === 'answer' && error.final) return refused(error.message);
     if (error instanceof StatusError && REFUSALS[action.do]?.includes(error.code)) return refused(error.message);
     throw error;

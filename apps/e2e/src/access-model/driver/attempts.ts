@@ -11,7 +11,7 @@ import type { Path, Place } from '../oracle/world.ts';
 import { HOME_ADDRESS, greetOn } from './channel.ts';
 import type { Observation } from './channel.ts';
 import type { ModelDeployment } from './deployment.ts';
-import { LOOPBACK } from './nodes.ts';
+import { LOOPBACK, WHERE } from './nodes.ts';
 import { plainSshThroughResident, dialByName, sshThroughBackground, useSavedForward } from './paths/background.ts';
 import * as cli from './paths/cli.ts';
 import { queryThroughForward, runPsql } from './paths/database.ts';
@@ -24,6 +24,7 @@ import { openTerminal, reattachTerminal, watchTerminal } from './paths/terminals
 import { openFlow } from './paths/udp.ts';
 import { visitHost } from './paths/web.ts';
 import { APP_HOSTS } from './policy-text.ts';
+import { visitShare } from './shares.ts';
 import { CERTIFICATE_KEY, PATH_KEY } from '../oracle/world.ts';
 
 /** `userId` is the oracle's ID of the user, with which a shell marks its recording. */
@@ -57,6 +58,11 @@ export const OPENERS: Readonly<Record<Path, Opener>> = {
   files: openFiles,
   'web-app': openWebAppWith('Proxy-Authorization'),
   'web-app-ingress': openWebAppWith('Xylem-Authorization'),
+  'web-app-wildcard': openRouted,
+  'web-app-route': openRouted,
+  share: visitShare,
+  'share-key': visitShare,
+  'share-public': visitShare,
   openid: openSignIn,
   'http-connect': (deployment, { as = '', target, isRespelled }) =>
     deployment.connectThroughProxy(
@@ -114,6 +120,14 @@ async function createClientHello(servername: string): Promise<Buffer> {
   const [hello] = (await once(far, 'data')) as [Buffer];
   client.destroy();
   return hello;
+}
+
+function openRouted(deployment: ModelDeployment, { as = '', label, url = '/', keep }: Attempt): Promise<Observation> {
+  const name = label === undefined ? APP_HOSTS.routed : APP_HOSTS.wildcard.replace('*', label);
+  const authorization = `Proxy-Authorization: Bearer ${deployment.people.session(as).token}`;
+  return atOwnHost(deployment, name, (host) =>
+    visitHost(deployment, { host, url: `${url}?${WHERE}`, authorization, isKept: keep !== undefined }),
+  );
 }
 
 function openWebAppWith(header: string): Opener {

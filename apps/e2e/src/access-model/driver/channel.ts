@@ -27,6 +27,9 @@ export function refused(why: string): Observation {
   return { kind: 'refused', why: escapeUnprintable(why.trim().slice(-400)) };
 }
 
+/** An action was refused for good. */
+export class Refusal extends Error {}
+
 /** The text that has arrived on a connection. */
 export class Transcript {
   text = '';
@@ -69,6 +72,11 @@ export class Transcript {
       clearTimeout(timer);
       this.#waiters.delete(waiter);
     }
+  }
+
+  /** Rejects at the deadline. */
+  async awaitEnd(): Promise<void> {
+    await this.find(/(?!)/);
   }
 
   /** Whether text that is sent with `write` arrives here. */
@@ -119,6 +127,8 @@ export interface HttpVisit {
   readonly localAddress?: string | undefined;
   /** If present, the client uses TLS with these options. */
   readonly tls?: ConnectionOptions | undefined;
+  /** Bypasses the site proxy. */
+  readonly isAtServer?: true;
   readonly forwardedFor?: string | undefined;
   /** The second path of a WebDAV request. */
   readonly destination?: string;

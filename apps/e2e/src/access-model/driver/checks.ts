@@ -25,6 +25,7 @@ import { findSigningKey, reuseRefreshToken } from './paths/openid.ts';
 import { recordingMark } from './recordings.ts';
 import { toEnrolmentAddresses, withChannel } from './registry.ts';
 import { findHostUsers, findSessions, readReport } from './report.ts';
+import { useShareSite } from './shares.ts';
 
 /** A change of credentials needs a login from the last 15 minutes. */
 const RECENT_LOGIN_MS = 14 * 60_000;
@@ -136,6 +137,7 @@ const CHECKERS: Checkers = {
   signingKey: (deployment, { login }) => findSigningKey(deployment, login),
   replacedToken: reuseRefreshToken,
   certificate: presentCertificates,
+  shareSite: useShareSite,
   siteProxy: ({ directory, registry }) =>
     renewIdentity(join(directory, TOKYO_PROXY), toEnrolmentAddresses(registry.addresses.enrol)).then(
       () => ALLOWED,

@@ -38,6 +38,7 @@ import { Programs } from './programs.ts';
 import { Recordings } from './recordings.ts';
 import { Registry, kill, launch, toEnrolmentAddresses } from './registry.ts';
 import type { ServiceHome } from './registry.ts';
+import type { ShareRun } from './shares.ts';
 
 /** The shortest `authority.userTtlMs` that a registry accepts. */
 export const BRIEF_MS = 60_000;
@@ -108,6 +109,8 @@ export class ModelDeployment {
   readonly places: Parts['places'];
   /** The open connections, by the names that the steps gave them. */
   readonly channels = new Map<string, Channel>();
+  /** By the owner's name. */
+  readonly shares = new Map<string, ShareRun>();
   /** The registry's IDs of access requests, by the names that the steps gave them. */
   readonly requestIds = new Map<string, string>();
   /** When the audit log was last searched for sessions, or the deployment was reset. */
@@ -450,11 +453,12 @@ export class ModelDeployment {
     return connect({ ...readHostPort(this.siteProxy ?? this.root), localAddress });
   }
 
-  /** Opens a connection with HTTP CONNECT. */
-  connectThroughProxy(target: string, token: string): Promise<Observation> {
+  /** Opens a connection with HTTP CONNECT, and sends `request` once it is open. */
+  connectThroughProxy(target: string, token: string, request = ''): Promise<Observation> {
     const socket = this.connectToRoot();
     const transcript = Transcript.of(socket);
     socket.write(`CONNECT ${target} HTTP/1.1\r\nHost: ${target}\r\nProxy-Authorization: Bearer ${token}\r\n\r\n`);
+    socket.once('data', () => transcript.text.startsWith('HTTP/1.1 2') && socket.write(request));
     socket.on('data', () => /^HTTP\/1\.1 [^2]/.test(transcript.text) && transcript.end(''));
     return awaitGreeting({ transcript, write: (text) => void socket.write(text), close: () => void socket.destroy() });
   }

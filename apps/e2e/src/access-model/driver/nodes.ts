@@ -27,6 +27,8 @@ export const LOOPBACK = '127.0.0.1';
 export const WEB_ADDRESS = '127.0.9.5';
 export const DB_ADDRESS = '127.0.8.6';
 export const SUBNET = '127.0.9.0/24';
+/** With this query, a web server also says which one it is, and which path it got. */
+export const WHERE = 'where';
 const NODE_NAMES: Readonly<Record<Host, string>> = {
   web: 'web',
   db: 'db',
@@ -131,8 +133,8 @@ export class Nodes {
         'echo',
         address,
       );
-    for (const address of [LOOPBACK, WEB_ADDRESS])
-      await this.#listen(serveHttp(createHttpServer(), identifyAppClient), 'http', address);
+    await this.#listen(serveApp('app:http'), 'http', LOOPBACK);
+    await this.#listen(serveApp('web:http'), 'http', WEB_ADDRESS);
     await this.#startApiServer();
     const udp = createSocket('udp4');
     // The source port identifies the agent's flow.
@@ -231,6 +233,13 @@ function identifyAppClient({ headers }: IncomingMessage): string {
   const listed = Buffer.from(String(groups ?? ''), 'latin1').toString();
   const plain = format(user, listed.split(',').map(decodeURIComponent));
   return `${signed} at ${host}${plain === signed ? IN_PLAIN_HEADERS : `, but ${plain} in plain headers`}`;
+}
+
+function serveApp(target: Target): HttpServer {
+  return serveHttp(createHttpServer(), (request) => {
+    const [path, query] = (request.url ?? '').split('?');
+    return `${query === WHERE ? `${target} got ${path} from ` : ''}${identifyAppClient(request)}`;
+  });
 }
 
 function echoOn(socket: Duplex, greeting: string): void {

@@ -11,7 +11,14 @@ export const KEEPER = 'keeper';
 /** The ports of the node `canary`. The group `canary-<port>` may reach each. */
 export const CANARY_PORTS = [1, 2] as const;
 /** Over plain HTTP, a browser gets an app's cookie only under `localhost`. */
-export const APP_HOSTS = { first: 'app.apps.localhost', second: 'published.apps.localhost' } as const;
+export const APP_HOSTS = {
+  first: 'app.apps.localhost',
+  second: 'published.apps.localhost',
+  wildcard: '*.preview.test',
+  exact: 'exact.preview.test',
+  routed: 'shop.apps.test',
+} as const;
+const SHARE_DOMAIN = 'share.test';
 const NAMES: Readonly<Record<string, string>> = {
   kubernetes: 'xylem-kubernetes',
   subnet: SUBNET,
@@ -33,10 +40,11 @@ export interface PolicyContext {
 
 /** @param expiring Overrides the `until` of one rule. */
 export function formatPolicy(
-  { rules, apps, appSite, secondApp, plainHeaders, recordings, admins = [], ...rest }: Policy,
+  policy: Policy,
   context: PolicyContext,
   expiring?: { readonly rule: string; readonly at: Date },
 ): string {
+  const { rules, groups, admins = [], auditors, requireMfa, cutOpenConnections, recordings, sharing } = policy;
   const canaries = CANARY_PORTS.map((port) => ({
     name: `canary-${port}`,
     allow: [`group:canary-${port}`],
@@ -47,25 +55,41 @@ export function formatPolicy(
     ...formatRule(rule, context),
     ...(rule.name === expiring?.rule && { until: expiring.at.toISOString() }),
   }));
-  const upstream = context.nodes.locate('web:http').text;
-  const signInTtl = typeof apps === 'string' ? SIGN_IN_TTLS[apps] : undefined;
   const document = {
-    ...rest,
+    ...{ groups, auditors, requireMfa, cutOpenConnections },
     // An administrator can revoke an approval even after its rule has been removed.
     admins: [...admins, KEEPER],
-    apps: (apps ?? secondApp) && {
-      [APP_HOSTS.first]: apps && {
-        upstream: appSite === 'tokyo' ? context.nodes.locate('app:http').text : upstream,
-        signInTtl,
-        exclusive: false,
-        plainIdentityHeaders: plainHeaders,
-      },
-      [APP_HOSTS.second]: secondApp && { upstream, exclusive: secondApp === 'exclusive' },
-    },
+    apps: formatApps(policy, context),
+    sharing: sharing && [{ allow: sharing.subjects, domain: SHARE_DOMAIN, ways: sharing.ways }],
     recordings: recordings && { recipients: [context.recordings.recipient] },
     rules: [...written, ...canaries],
   };
   return stringify(document, { aliasDuplicateObjects: false });
+}
+
+function formatApps(policy: Policy, { nodes }: PolicyContext): object | undefined {
+  const { apps, appSite, secondApp, plainHeaders, wildcard, routedApp } = policy;
+  if ((apps ?? secondApp ?? wildcard ?? routedApp) === undefined) return undefined;
+  const [berlin, tokyo] = [nodes.locate('web:http').text, nodes.locate('app:http').text];
+  const routes = Object.entries(routedApp?.routes ?? {}).map(
+    ([prefix, to]) => [prefix, nodes.locate(to).text] as const,
+  );
+  return {
+    [APP_HOSTS.first]: apps && {
+      upstream: appSite === 'tokyo' ? tokyo : berlin,
+      signInTtl: typeof apps === 'string' ? SIGN_IN_TTLS[apps] : undefined,
+      exclusive: false,
+      plainIdentityHeaders: plainHeaders,
+    },
+    [APP_HOSTS.second]: secondApp && { upstream: berlin, exclusive: secondApp === 'exclusive' },
+    [APP_HOSTS.wildcard]: wildcard && { upstream: berlin, exclusive: false },
+    [APP_HOSTS.exact]: wildcard === 'with an exact app' ? { upstream: tokyo, exclusive: false } : undefined,
+    [APP_HOSTS.routed]: routedApp && {
+      upstream: berlin,
+      routes: routes.length === 0 ? undefined : Object.fromEntries(routes),
+      exclusive: routedApp.isExclusive === true,
+    },
+  };
 }
 
 export function formatEdit(edit: Actions['editPolicy'], { nodes }: PolicyContext): object {

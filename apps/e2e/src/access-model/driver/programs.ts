@@ -14,6 +14,8 @@ import type { Conversation } from './channel.ts';
 /** A running program. Its transcript holds the standard output, and ends with the standard error. */
 export interface Program extends Conversation {
   readonly exited: Promise<number | null>;
+  /** Presses Ctrl-C. */
+  readonly interrupt: () => void;
 }
 
 export class Programs {
@@ -56,7 +58,13 @@ export class Programs {
       return child.exitCode;
     });
     const write = (data: string | Buffer): void => void child.stdin.write(data);
-    const running = { transcript, exited, write, close: () => this.#kill(child) };
+    const running = {
+      transcript,
+      exited,
+      write,
+      interrupt: () => void child.kill('SIGINT'),
+      close: () => this.#kill(child),
+    };
     this.#running.set(child, running);
     return running;
   }

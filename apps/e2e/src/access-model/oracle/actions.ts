@@ -10,17 +10,20 @@ import {
   isAdministrator,
   grantingRules,
   groupsOf,
+  hasApp,
   mayDial,
   mustPresentFactor,
   entitlementsOfRule,
   viewFromApp,
 } from './rules.ts';
+import { SHARE_EFFECTS, expectAddress } from './shares.ts';
 import { createState, findLoggedIn, holderOf, isLoginValid, userNameOf } from './state.ts';
 import type { State, User, Verdict, Scope } from './state.ts';
 import { UNCONFIRMED, WITHOUT_FACTOR, WITH_FACTOR } from './steps.ts';
 import type { Action, Actions, Expectation, NewUser } from './steps.ts';
 import { TOKYO_EFFECTS } from './tokyo.ts';
 import { applyForm } from './forms.ts';
+import { APPS } from './world.ts';
 
 const always = (): true => true;
 const nothing = (): void => undefined;
@@ -55,13 +58,17 @@ function createUser(state: State, name: string, kind: User['kind'], groups: read
 function mayCreate(state: State, { user: name, inherits }: Omit<NewUser, 'groups'>): Verdict {
   if (state.users.has(name)) return undefined;
   if (inherits || !state.removed.has(name)) return true;
-  const { admins = [], auditors = [], rules, apps, secondApp } = state.policy;
+  const { admins = [], auditors = [], rules, sharing } = state.policy;
   const own = [name, ...groupsOf(state, createUser(state, name, 'password', [])).map((group) => `group:${group}`)];
   const isNamed = (subjects: readonly string[]): boolean => subjects.some((subject) => own.includes(subject));
   const granting = rules.filter(({ effect, subjects }) => effect === 'allow' && isNamed(subjects));
-  if (isNamed([...admins, ...auditors]) || granting.some(({ until }) => until !== 'passed')) return false;
+  if (
+    isNamed([...admins, ...auditors, ...(sharing?.subjects ?? [])]) ||
+    granting.some(({ until }) => until !== 'passed')
+  )
+    return false;
   // An app may have an account of that name, also from a user of an earlier sequence.
-  if ((apps ?? secondApp) !== undefined) return state.removed.get(name) ? false : undefined;
+  if (APPS.some((app) => hasApp(state, app))) return state.removed.get(name) ? false : undefined;
   return when(granting.length === 0);
 }
 
@@ -430,6 +437,14 @@ const LOGIN_EFFECTS = {
       if (place === 'published-host') state.lastHost = state.published.get(place);
     },
   },
+  expirePublication: {
+    succeeds(state, { login, place }): Verdict {
+      const { user, target } = state.published.get(place) ?? {};
+      if (place === 'published-app' || target === undefined || user !== userNameOf(login)) return undefined;
+      return when(succeeds({ ...state, published: new Map() }, { do: 'publish', login, place, target }) === true);
+    },
+    apply: ({ published }, { place }) => void published.delete(place),
+  },
   revokeKeys: withdrawal({
     succeeds: ({ published }, { except }) => when(published.get('published-host')?.keys?.includes(except) === true),
     apply: ({ published }, { except }) => void Object.assign(published.get('published-host') ?? {}, { keys: [except] }),
@@ -572,6 +587,7 @@ const EFFECTS: Effects = {
   ...MACHINE_EFFECTS,
   ...TOKYO_EFFECTS,
   ...CLIENT_EFFECTS,
+  ...SHARE_EFFECTS,
   ...DEPLOYMENT_EFFECTS,
   apply: {
     succeeds(state, { change }) {
@@ -602,6 +618,8 @@ export function expectAction(state: State, action: Action): Expectation {
   const gainers = action.do === 'restore' && isAllowed === true ? listGainers(state, action) : [];
   if (gainers.length > 0) throw new Error(`the manual's restore returns access to ${gainers.join(', ')}`);
   if (action.do === 'disableUser' && state.uplink !== 'up') return { isAllowed, detail: UNCONFIRMED };
+  const address = action.do === 'startShare' ? expectAddress(state, action) : undefined;
+  if (address !== undefined) return { isAllowed, detail: address };
   const user = action.do === 'logIn' ? findAuthenticated(state, action) : undefined;
   return { isAllowed, ...(user && { detail: isAskedForFactor(state, user) ? WITH_FACTOR : WITHOUT_FACTOR }) };
 }

@@ -71,6 +71,7 @@ const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Ki
   replacedToken: (state, { login, isLate }) =>
     !isLate && expectAttempt(state, { open: 'openid', target: 'web:http', as: login }).isAllowed,
   certificate: judgeCertificate,
+  shareSite: ({ shares }, { owner }) => (shares.get(owner)?.isRunning ? false : undefined),
   siteProxy: ({ hasSiteProxy }) => hasSiteProxy,
   lateRenewal: (_, { isRevoked }) => !isRevoked,
   lateReturn: (_, { decisions, isRolledBack = false }) => {

@@ -1,6 +1,7 @@
 /** Which new connections are allowed, and what becomes of open ones. */
 import { describeSignIn, fateOfSignIn, judgeSignIn } from './openid.ts';
 import { noteSession } from './report.ts';
+import { findDestination, isRouteTarget, isRouted, listUpstreams } from './routes.ts';
 import {
   isAdministrator,
   admitsChannel,
@@ -10,8 +11,10 @@ import {
   isOnRecordedHost,
   isRestricted,
   isRestrictedByName,
+  listExclusivePorts,
   matchesByName,
   mayDial,
+  mayUseRoute,
   mustPresentFactor,
   passesRestrictions,
   recordsParameters,
@@ -20,6 +23,7 @@ import {
   viewFromApp,
 } from './rules.ts';
 import type { Dial } from './rules.ts';
+import { fateOfShareVisit, isShare, judgeShareVisit } from './shares.ts';
 import {
   all,
   browserLoginOf,
@@ -32,7 +36,7 @@ import {
   userNameOf,
 } from './state.ts';
 import type { Connection, State, User, Verdict } from './state.ts';
-import { IN_PLAIN_HEADERS, OWN_HOST } from './steps.ts';
+import { IN_PLAIN_HEADERS, LOCAL_HOST, OWN_HOST } from './steps.ts';
 import type { Action, Attempt, Expectation, Fate, RecordingKind } from './steps.ts';
 import {
   HOSTS,
@@ -51,7 +55,7 @@ import {
   HOME_KEY,
   PUBLIC_KEY,
 } from './world.ts';
-import type { App, Path, Target } from './world.ts';
+import type { Path, Target } from './world.ts';
 
 function findPublication(state: State, path: Path, key = '') {
   const place = PLACES.find((each) => each === path);
@@ -98,6 +102,7 @@ function authenticate(state: State, attempt: Attempt): User | Verdict {
       return !mustPresentFactor(state, user) && user;
     }
     case 'anyone': {
+      if (isShare(path)) return state.users.get(attempt.owner ?? '');
       const publication = findPublication(state, path, findKeyName(state, attempt));
       const key = publication?.keys && findKeyName(state, attempt);
       if (publication === undefined || (key === PATH_KEY && outsidePrefix !== undefined)) return false;
@@ -109,7 +114,8 @@ function authenticate(state: State, attempt: Attempt): User | Verdict {
 
 /** Returns the connection that an attempt would open. */
 function describe(state: State, user: User, attempt: Attempt): Connection {
-  const { open: path, target, account, as, terminal = '' } = attempt;
+  const { open: path, account, as, terminal = '', label, url, owner } = attempt;
+  const { app, target } = locate(state, attempt);
   const { by, isRelayedShell = false, isCliSsh = false, isSealed = false } = PATHS[path];
   const channel = channelOf(attempt);
   const dialled = dialledFor(target, channel);
@@ -126,7 +132,10 @@ function describe(state: State, user: User, attempt: Attempt): Connection {
   const signedWith = isSealed ? state.logins.get(as ?? '')?.signedWith : undefined;
   const needsProof = signedWith !== undefined || state.logins.get(as ?? '')?.pins?.berlin !== undefined;
   return {
-    app: appOf(attempt),
+    app,
+    ...(label && { label }),
+    ...(url && { url }),
+    ...(owner && { owner }),
     signedWith,
     path: path === 'terminal-reattach' ? 'terminal' : path,
     target,
@@ -178,14 +187,17 @@ function isServedByAgent(state: State, user: User, { path, target, channel }: Co
 
 /** Whether the policy, the site's owner and the agent's release allow the connection. */
 function permits(whole: State, user: User, connection: Connection, factor: Dial['factor']): Verdict {
-  const state = viewFromApp(whole, connection.app);
+  const state = viewFromApp(whole, connection.app, connection.target);
   const { path, target, needs, database, channel, isRecorded, isSealed } = connection;
   const dialled = dialledFor(target, channel);
   const granted = entitlements(state, user, dialled, database);
+  const dial = { isSealed, isRecorded, factor };
   return all(
     isAdmittedByOwner(state, connection),
     isServedByAgent(state, user, connection),
-    mayDial(state, user, dialled, { isSealed, isRecorded, factor }),
+    isRouteTarget(whole.policy, connection.app, target)
+      ? mayUseRoute(whole, user, target, dial)
+      : mayDial(state, user, dialled, dial),
     user.signOn?.age === 'brief' ? undefined : needs.every((need) => granted.includes(need)),
     database === undefined || needs.length > 0,
     channel === undefined || admitsChannel(state, user, dialled, channel),
@@ -196,12 +208,19 @@ function permits(whole: State, user: User, connection: Connection, factor: Dial[
   );
 }
 
+/** Routes are no access boundary, so a user who may use only some of them may be refused at all of them. */
+function permitsEveryRoute(state: State, user: User, connection: Connection, factor: Dial['factor']): Verdict {
+  const targets = connection.app === 'routed' ? listUpstreams(state.policy, 'routed') : [];
+  return targets.every((target) => permits(state, user, { ...connection, target }, factor)) || undefined;
+}
+
 /** Applies what the manual says about single paths to the verdict of the policy. */
 function judge(state: State, user: User, attempt: Attempt): Verdict {
   const { open: path, target, account, terminal = '' } = attempt;
   const factor = state.logins.get(attempt.as ?? '')?.isVerified === true ? 'verified' : 'none';
   const connection = describe(state, user, attempt);
   const verdict = permits(state, user, connection, factor);
+  if (isRouted(path)) return all(verdict, permitsEveryRoute(state, user, connection, factor));
   const hasAccount = account !== undefined && connection.needs.includes(account);
   // For an account on only one port, plain ssh needs that port's CA, which these servers do not trust.
   if (path === 'resident-ssh' && verdict !== false && hasAccount)
@@ -263,10 +282,12 @@ function formatIdentity(state: State, user: User): string {
 
 /** Returns who the node says that the client is. */
 function expectDetail(state: State, user: User, attempt: Attempt): string | undefined {
-  const { needs, database, channel } = describe(state, user, attempt);
-  const { secondApp, plainHeaders } = state.policy;
-  const isPlain = secondApp === 'exclusive' || (plainHeaders && !attempt.isSecondApp);
-  if (isWebApp(attempt.open)) return `${formatIdentity(state, user)} at ${OWN_HOST}${isPlain ? IN_PLAIN_HEADERS : ''}`;
+  const { app, target, needs, database, channel } = describe(state, user, attempt);
+  const isClosed = app && listUpstreams(state.policy, app).every((each) => listExclusivePorts(state).includes(each));
+  const isPlain = isClosed || (state.policy.plainHeaders && app === 'first');
+  const told = `${formatIdentity(state, user)} at ${OWN_HOST}${isPlain ? IN_PLAIN_HEADERS : ''}`;
+  if (isRouted(attempt.open)) return `${target} got ${attempt.url ?? '/'} from ${told}`;
+  if (isWebApp(attempt.open)) return told;
   if (attempt.open === 'published-app' || attempt.open === 'published-host') return `a visitor at ${OWN_HOST}`;
   if (database !== undefined)
     return `${user.name} ${database} ${needs.join()} as ${sessionRoleOf(state, user, attempt.target, database) ?? user.name}`;
@@ -282,10 +303,17 @@ export function expectAttempt(state: State, attempt: Attempt): Expectation {
     const detail = user && `${formatIdentity(state, user)}${describeSignIn(state, user, attempt)}`;
     return { isAllowed: judgeSignIn(state, attempt), ...(detail && { detail }) };
   }
+  if (isShare(path)) {
+    const user = authenticate(state, attempt);
+    const isSignedIn = path === 'share' && typeof user === 'object';
+    const told = isSignedIn && `${formatIdentity(state, user)} at ${LOCAL_HOST}${IN_PLAIN_HEADERS}`;
+    return { isAllowed: judgeShareVisit(state, attempt, user), detail: told || `a visitor at ${LOCAL_HOST}` };
+  }
   // Anyone may visit the name of the second app while it is published.
   if (attempt.isSecondApp && state.published.has('published-host')) return { isAllowed: undefined };
   // Without the entry in `apps`, the host name leads to the web UI.
-  if (isWebApp(path) && !hasApp(state, attempt.isSecondApp ? 'second' : 'first'))
+  const { app } = locate(state, attempt);
+  if (isWebApp(path) && (app === undefined || !hasApp(state, app)))
     return { isAllowed: state.logins.has(attempt.as ?? '') ? false : undefined };
   const isShared = path === 'terminal-reattach' || path === 'terminal-watch';
   if (isShared && state.connections.get(attempt.terminal ?? '')?.path !== 'terminal') return { isAllowed: undefined };
@@ -318,12 +346,14 @@ function noteTemporaryAccess(state: State, connection: Connection): void {
   const user = state.users.get(connection.holder.user);
   const target = dialledFor(connection.target, connection.channel);
   connection.wasTemporary ||=
-    user !== undefined && grantingRules(viewFromApp(state, connection.app), user, target).some(({ until }) => until);
+    user !== undefined &&
+    grantingRules(viewFromApp(state, connection.app, target), user, target).some(({ until }) => until);
 }
 
 /** Returns the user for as long as the login, SSH key or publication behind a connection is valid. */
 function findOwner(state: State, { path, holder, login, key }: Connection): User | undefined {
-  if (PATHS[path].by === 'anyone') return findPublication(state, path, key) && state.users.get(holder.user);
+  if (PATHS[path].by === 'anyone' && !isShare(path))
+    return findPublication(state, path, key) && state.users.get(holder.user);
   return login !== undefined && isLoginValid(state, login) === false
     ? undefined
     : viewThrough(state, login, findHolder(state, holder));
@@ -369,9 +399,15 @@ function fateOfGrant(before: State, after: State, action: Action, connection: Co
   if (connection.issuedIn === 'distrusted') return 'closed';
   if (user === undefined || !isOffered(after, target) || !isAdmittedByOwner(after, connection)) return 'closed';
   if (earlierLogins.some((login) => isLoginValid(after, login) !== true)) return 'unknown';
-  if (connection.app !== undefined && !hasApp(after, connection.app)) return 'unknown';
+  if (connection.app !== undefined && !hasApp(after, connection.app) && !isRouted(path)) return 'unknown';
   // A visitor never has a second factor.
   const verdict = permits(after, user, connection, PATHS[path].by === 'anyone' ? 'none' : 'checked');
+  if (isRouted(path)) {
+    const now = findDestination(after.policy, { ...connection, open: path });
+    const isMoved = now?.app !== connection.app || now?.target !== target;
+    if (isMoved) return verdict === false && after.policy.cutOpenConnections !== false ? 'closed' : 'unknown';
+    if (verdict === true && !permitsEveryRoute(after, user, connection, 'checked')) return 'unknown';
+  }
   if (verdict !== false) return verdict === true ? 'open' : 'unknown';
   if (after.policy.cutOpenConnections !== false) return 'closed';
   const endsTemporaryAccess =
@@ -388,16 +424,21 @@ function fateOfGrant(before: State, after: State, action: Action, connection: Co
   return connection.wasTemporary || PATHS[path].by === 'anyone' ? 'unknown' : 'open';
 }
 
+function findFate(before: State, after: State, action: Action, name: string, connection: Connection): Fate {
+  if (connection.path === 'openid') return fateOfSignIn(before, after, action, name, connection);
+  if (!isShare(connection.path))
+    return fateOfTransport(after, action, name, connection) ?? fateOfGrant(before, after, action, connection);
+  if (action.do === 'close' && action.connection === name) return 'unknown';
+  return fateOfShareVisit(after, action, connection, findOwner(after, connection));
+}
+
 /** Returns the fate of each open connection after an action, and removes those that do not stay open from `after`. */
 export function reviewConnections(before: State, after: State, action: Action): ReadonlyMap<string, Fate> {
   const fates = new Map<string, Fate>();
   // A terminal precedes its watchers.
   for (const [name, connection] of after.connections) {
     const watched = connection.watches === undefined ? 'open' : (fates.get(connection.watches) ?? 'unknown');
-    const own =
-      connection.path === 'openid'
-        ? fateOfSignIn(before, after, action, name, connection)
-        : (fateOfTransport(after, action, name, connection) ?? fateOfGrant(before, after, action, connection));
+    const own = findFate(before, after, action, name, connection);
     const fate = watched === 'open' || own === 'closed' ? own : watched;
     fates.set(name, fate);
     if (fate === 'open') noteTemporaryAccess(after, connection);
@@ -407,7 +448,7 @@ export function reviewConnections(before: State, after: State, action: Action): 
 }
 
 export function isWebApp(path: Path): boolean {
-  return path === 'web-app' || path === 'web-app-ingress';
+  return path === 'web-app' || path === 'web-app-ingress' || isRouted(path);
 }
 
 /** Whether a visitor connects to the site proxy, if there is one. The browser always uses the server. */
@@ -416,7 +457,10 @@ function usesSiteProxy(path: Path, login = ''): boolean {
   return path === 'published-app' || path === 'published-host' || path === 'published-passthrough';
 }
 
-function appOf({ open: path, isSecondApp }: Attempt): App | undefined {
-  if (isSecondApp) return 'second';
-  return isWebApp(path) || path === 'published-app' ? 'first' : undefined;
+/** Returns the app that an attempt uses, if any, and the target that must answer. */
+function locate({ policy }: State, attempt: Attempt): Pick<Connection, 'app' | 'target'> {
+  const { open: path, target, isSecondApp } = attempt;
+  if (isRouted(path)) return findDestination(policy, attempt) ?? { app: undefined, target };
+  if (isSecondApp) return { app: 'second', target };
+  return { app: isWebApp(path) || path === 'published-app' ? 'first' : undefined, target };
 }

@@ -6,6 +6,7 @@ import { applyAction, expectAction } from './actions.ts';
 import { expectCheck } from './checks.ts';
 import { applyAttempt, expectAttempt, reviewConnections } from './connections.ts';
 import { reviewUnixAccounts } from './leftovers.ts';
+import { reviewShares } from './shares.ts';
 import type { State } from './state.ts';
 import type { Expectation, Fate, Step } from './steps.ts';
 
@@ -27,5 +28,6 @@ export function applyStep(state: State, step: Step): ReadonlyMap<string, Fate> {
   const before = structuredClone(state);
   applyAction(state, step);
   reviewUnixAccounts(state, step);
+  reviewShares(state, step);
   return reviewConnections(before, state, step);
 }

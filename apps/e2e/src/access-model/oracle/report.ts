@@ -1,4 +1,5 @@
 /** What the access report and the audit log list, according to docs/operate/access-review.md. */
+import { isRouteTarget, listUpstreams } from './routes.ts';
 import {
   entitlementsOfRule,
   grantingRules,
@@ -7,12 +8,11 @@ import {
   matchesByName,
   mayDial,
   requestableRules,
-  hasApp,
   viewFromApp,
 } from './rules.ts';
 import { isOffered } from './state.ts';
 import type { Connection, LabelledSession, Rule, State, User } from './state.ts';
-import { NODE_TARGETS, TARGETS, dialledFor, hostOf, isDatabase, serviceOf } from './world.ts';
+import { APPS, NODE_TARGETS, PATHS, TARGETS, dialledFor, hostOf, isDatabase, serviceOf } from './world.ts';
 import type { App, Path, Target } from './world.ts';
 
 /** What one rule gives one user on one service. */
@@ -72,21 +72,34 @@ function listAccess(state: State, user: User, target: Target): readonly Reported
   ];
 }
 
+/** A route has a line for each rule that opens its app, because the line for its port does not say so. */
+function listRouteAccess(state: State, user: User, target: Target): readonly ReportedAccess[] {
+  const view = viewFromApp(state, 'routed', target);
+  if (isRestrictedByName(view, user, target, 'deny')) return [];
+  const needsFactor = grantingRules(view, user, target).some(({ mfa }) => mfa);
+  const isAppRule = (name: string): boolean => state.policy.rules.some((rule) => rule.name === name && rule.apps);
+  return listAccess(viewFromApp(state, 'routed'), user, 'web:http')
+    .filter(({ kind, rule }) => kind !== 'requestable' || isAppRule(rule))
+    .map((access) => ({ ...access, target, app: 'routed', needsFactor: needsFactor || access.needsFactor }));
+}
+
 /** An app has a line for each rule that opens it, except where the rule's line for the port says so already. */
 function listAppAccess(state: State, user: User, app: App): readonly ReportedAccess[] {
-  if (!hasApp(state, app) || !isOffered(state, 'web:http')) return [];
-  const portRules = listAccess(state, user, 'web:http').map(({ rule }) => rule);
-  return listAccess(viewFromApp(state, app), user, 'web:http')
-    .filter(({ rule }) => !portRules.includes(rule))
-    .map((access) => ({ ...access, app }));
+  const targets = listUpstreams(state.policy, app).filter((target) => isOffered(state, target));
+  return targets.flatMap((target) => {
+    if (isRouteTarget(state.policy, app, target)) return listRouteAccess(state, user, target);
+    const portRules = listAccess(state, user, target).map(({ rule }) => rule);
+    return listAccess(viewFromApp(state, app, target), user, target)
+      .filter(({ rule }) => !portRules.includes(rule))
+      .map((access) => ({ ...access, app }));
+  });
 }
 
 export function expectReport(state: State): string {
   return formatReport(
     comparedUsers(state).flatMap((user) => [
       ...comparedTargets(state).flatMap((target) => listAccess(state, user, target)),
-      ...listAppAccess(state, user, 'first'),
-      ...listAppAccess(state, user, 'second'),
+      ...APPS.flatMap((app) => listAppAccess(state, user, app)),
     ]),
   );
 }
@@ -112,7 +125,7 @@ const SHARING_PATHS: readonly Path[] = [
 
 /** A session is found by each label of its host, by whichever name it was dialled. */
 export function noteSession(state: State, { path, holder, target, channel, earlierLogins }: Connection): void {
-  if (SHARING_PATHS.includes(path) || earlierLogins !== undefined) return;
+  if (SHARING_PATHS.includes(path) || PATHS[path].isWebWork || earlierLogins !== undefined) return;
   const dialled = dialledFor(target, channel);
   const host = hostOf(dialled) === 'address' && !state.withdrawn.has('web') ? 'web' : hostOf(dialled);
   for (const label of Object.entries(labelsOf(state, host)))

@@ -1,6 +1,7 @@
 /** "What is replayed" in docs/reference/restore.md. */
 import {
   entitlements,
+  grantsTo,
   groupsOf,
   isAdministrator,
   matches,
@@ -27,10 +28,15 @@ function onlyRestrict(rules: readonly Rule[], alsoGrants = false, alsoRestricts 
   return !alsoGrants && rules.every(({ effect }) => effect !== 'allow') && (alsoRestricts || rules.length > 0);
 }
 
-function isRestrictingGroup({ rules, admins = [], auditors = [], requireMfa = [] }: Policy, group: string): boolean {
+function isRestrictingGroup(policy: Policy, group: string): boolean {
+  const { rules, admins = [], auditors = [], requireMfa = [], sharing } = policy;
   const subject = `group:${group}`;
   const named = rules.filter(({ subjects }) => subjects.includes(subject));
-  return onlyRestrict(named, [...admins, ...auditors].includes(subject), requireMfa.includes(subject));
+  return onlyRestrict(
+    named,
+    [...admins, ...auditors, ...(sharing?.subjects ?? [])].includes(subject),
+    requireMfa.includes(subject),
+  );
 }
 
 /** Keeps a label that is unchanged or only restricts, and prefers the latest. */
@@ -160,7 +166,8 @@ function listPowers(state: State, user: User | undefined): readonly string[] {
     return ways.length === 0 ? [] : [...ways, ...held].map((each) => JSON.stringify([target, each]));
   });
   const others = { administers: isAdministrator(state, user), audits: mayAudit(state, user) };
-  const all = { ...others, logsInWithoutFactor: !mustPresentFactor(state, user) };
+  const shares = grantsTo(state, state.policy.sharing?.subjects ?? [], user);
+  const all = { ...others, shares, logsInWithoutFactor: !mustPresentFactor(state, user) };
   return [...dialled, ...keysOf(all).filter((key) => all[key])];
 }
 

@@ -1,4 +1,5 @@
 /** What a policy allows, according to docs/operate/policy.md and the pages that it links to. */
+import { listUpstreams } from './routes.ts';
 import { all, isOffered } from './state.ts';
 import type { Labels, RequestScope, Rule, State, User, Verdict } from './state.ts';
 import { HOSTS, hostOf, isDatabase, isSsh, serviceOf } from './world.ts';
@@ -15,29 +16,45 @@ export interface Dial {
 /** `other-ssh` is an SSH server on a port that the rule's node does not list. */
 type Port = Service | 'other-ssh';
 
-const APP_PORT = { leaves: ['berlin'], nodes: ['web:http'] } as const;
-
 export function hasApp({ policy }: State, app: App): boolean {
-  return (app === 'first' ? policy.apps : policy.secondApp) !== undefined;
+  return listUpstreams(policy, app).length > 0;
 }
 
-/** An exclusive app closes its port to everyone, and a `deny` or `mfa` app rule closes it to the rule's subjects. */
+function toScope(target: Target): Pick<Rule, 'leaves' | 'nodes'> {
+  return { leaves: [HOSTS[hostOf(target)].site], nodes: [target] };
+}
+
+/** Returns the targets of the exclusive apps. */
+export function listExclusivePorts({ policy }: State): readonly Target[] {
+  return [
+    ...(policy.secondApp === 'exclusive' ? listUpstreams(policy, 'second') : []),
+    ...(policy.routedApp?.isExclusive ? listUpstreams(policy, 'routed') : []),
+  ];
+}
+
+/** An exclusive app closes its ports to everyone, and a `deny` or `mfa` app rule closes them to the rule's subjects. */
 function listPortClosures(state: State): readonly Rule[] {
-  const restricting = state.policy.rules.filter(
-    ({ apps = [], effect, mfa, requestable, until }) =>
-      apps.some((app) => hasApp(state, app)) && (effect === 'deny' || (mfa && !requestable)) && until !== 'passed',
-  );
-  const subjects = state.policy.secondApp === 'exclusive' ? ['everyone'] : restricting.flatMap((rule) => rule.subjects);
-  return [{ name: 'closed-port', effect: 'deny', subjects, ...APP_PORT }];
+  const close = (targets: readonly Target[], subjects: readonly string[]): readonly Rule[] =>
+    targets.map((target) => ({ name: 'closed-port', effect: 'deny', subjects, ...toScope(target) }));
+  const restricted = state.policy.rules
+    .filter(({ effect, mfa, requestable, until }) => (effect === 'deny' || (mfa && !requestable)) && until !== 'passed')
+    .flatMap(({ apps = [], subjects }) => apps.flatMap((app) => close(listUpstreams(state.policy, app), subjects)));
+  return [...restricted, ...close(listExclusivePorts(state), ['everyone'])];
 }
 
-/** For the requests to an app, its rules count like rules for its port, and `exclusive` does not close that port. */
-export function viewFromApp(state: State, app: App | undefined): State {
+/** For the requests that an app sends to a port, its rules count like rules for that port, and `exclusive` closes none. */
+export function viewFromApp(state: State, app: App | undefined, target: Target = 'web:http'): State {
   if (app === undefined) return state;
+  const { secondApp, routedApp } = state.policy;
+  const isOwnPort = listUpstreams(state.policy, app).includes(target);
   const rules = state.policy.rules.flatMap(({ apps, ...rule }) =>
-    apps === undefined ? rule : apps.includes(app) ? { ...rule, ...APP_PORT } : [],
+    apps === undefined ? rule : apps.includes(app) && isOwnPort ? { ...rule, ...toScope(target) } : [],
   );
-  return { ...state, policy: { ...state.policy, rules, secondApp: state.policy.secondApp && 'shared' } };
+  const shared = {
+    secondApp: secondApp && 'shared',
+    ...(routedApp && { routedApp: { routes: routedApp.routes } }),
+  } as const;
+  return { ...state, policy: { ...state.policy, rules, ...shared } };
 }
 
 export function groupsOf({ policy }: State, user: User): readonly string[] {
@@ -54,7 +71,7 @@ export function names(subjects: readonly string[], user: User, groups: readonly 
 }
 
 /** Whether the subjects grant something to the user. */
-function grantsTo(state: State, subjects: readonly string[], user: User): boolean {
+export function grantsTo(state: State, subjects: readonly string[], user: User): boolean {
   return names(subjects, user, groupsOf(state, user));
 }
 
@@ -207,6 +224,15 @@ export function isRestrictedByName(state: State, user: User, target: Target, eff
   return restrictions(state, user, effect).some((rule) => matchesByName(state, rule, target));
 }
 
+/** A share's site has no labels, and only `*` matches its names. A visit is neither sealed nor recorded. */
+export function isRestrictedAtShare(state: State, user: User): boolean {
+  const covers = (rule: Rule): boolean =>
+    (rule.leaves ?? ['*']).includes('*') &&
+    rule.labels === undefined &&
+    lists(nodesOf(rule), (name) => name === '*', 'http');
+  return (['deny', 'seal', 'record'] as const).some((effect) => restrictions(state, user, effect).some(covers));
+}
+
 /** Whether a record rule covers any port of the target's host. */
 export function isOnRecordedHost(state: State, user: User, target: Target): boolean {
   const host = hostOf(target);
@@ -256,6 +282,18 @@ export function mayDial(state: State, user: User, target: Target, dial: Dial): V
   if (!isOffered(state, target)) return false;
   if (user.signOn?.age === 'brief') return undefined;
   return all(grantingRules(state, user, target).length > 0, passesRestrictions(state, user, target, dial));
+}
+
+/** The rules for the app and for the port of its `upstream` decide about a route. Those for its own port only restrict. */
+export function mayUseRoute(state: State, user: User, target: Target, dial: Dial): Verdict {
+  if (!isOffered(state, target)) return false;
+  if (user.signOn?.age === 'brief') return undefined;
+  const main = viewFromApp(state, 'routed');
+  return all(
+    grantingRules(main, user, 'web:http').length > 0,
+    !isRestrictedByName(main, user, 'web:http', 'deny'),
+    passesRestrictions(viewFromApp(state, 'routed', target), user, target, dial),
+  );
 }
 
 /** Returns the Unix accounts that a rule grants on an SSH server, its groups at the API server, or its database roles. */

@@ -6,6 +6,7 @@ import type {
   CREATED_ACCOUNT,
   Database,
   Host,
+  LABELS_UNDER_WILDCARD,
   Path,
   Place,
   Redirect,
@@ -63,6 +64,12 @@ export interface Policy {
   readonly appSite?: 'tokyo';
   /** Serves the same port as the second app, under the host name of `published-host`. */
   readonly secondApp?: 'shared' | 'exclusive' | undefined;
+  /** Serves `web:http` under a wildcard. The exact app has one of its names, and serves `app:http`. */
+  readonly wildcard?: 'alone' | 'with an exact app';
+  /** Serves `web:http` as an app whose routes send these prefixes to their targets. */
+  readonly routedApp?: { readonly routes: Readonly<Record<string, Target>>; readonly isExclusive?: true };
+  /** The only entry of `sharing`. */
+  readonly sharing?: { readonly subjects: readonly string[]; readonly ways?: readonly ('users' | 'key' | 'public')[] };
   /** Sets `plainIdentityHeaders` for the first app. */
   readonly plainHeaders?: true;
   readonly cutOpenConnections?: false;
@@ -179,8 +186,23 @@ export interface Publication {
   readonly isForHome?: boolean | undefined;
 }
 
+/** A user's latest run of `xylem share`. */
+export interface Share extends Holder {
+  readonly login: string;
+  /** `--to`. */
+  readonly to?: readonly string[] | undefined;
+  /** `--key` or `--new-key`. */
+  readonly key?: 'saved' | 'new' | undefined;
+  readonly isPublic?: true | undefined;
+  isRunning: boolean;
+}
+
 export interface Connection {
   readonly app: App | undefined;
+  /** As in the attempt. */
+  readonly label?: (typeof LABELS_UNDER_WILDCARD)[number];
+  readonly url?: string;
+  readonly owner?: string;
   /** The key of a published host. */
   readonly key: string | undefined;
   readonly path: Path;
@@ -271,6 +293,8 @@ export interface State {
   readonly published: Map<Place, Publication>;
   /** The published host as a user last published it, even if that has ended. */
   lastHost?: Publication | undefined;
+  /** By the owner's name. A share stays after it has ended, so that its address can be tried again. */
+  readonly shares: Map<string, Share>;
   readonly connections: Map<string, Connection>;
   /** The first app's OpenID client. Secrets are numbered in the order in which they were issued, and 0 is none. */
   client: { readonly secret: number; readonly redirects: readonly Redirect[] } | undefined;
@@ -322,6 +346,7 @@ export function createState(): State {
     requests: new Map(),
     published: new Map(),
     lastHost: undefined,
+    shares: new Map(),
     connections: new Map(),
     client: undefined,
     clientSecrets: 0,

@@ -6,6 +6,7 @@ import type {
   Policy,
   Rule,
   RequestScope,
+  Share,
   Uplink,
   User,
   Verdict,
@@ -13,6 +14,7 @@ import type {
 import type {
   Account,
   Database,
+  LABELS_UNDER_WILDCARD,
   Path,
   Place,
   Redirect,
@@ -156,8 +158,14 @@ export interface Actions {
       readonly key?: string;
       readonly isForHome?: true;
     };
+  /** Publishes the same again with a short `--for`, and waits until that time has passed. */
+  expirePublication: OfLogin & { readonly place: Place };
   /** With `key`, revokes only that key. */
   unpublish: OfLogin & KeyChange & { readonly place: Place; readonly key?: string };
+  /** Runs `xylem share`, which replaces the user's earlier run. */
+  startShare: OfLogin & Pick<Share, 'to' | 'key' | 'isPublic'>;
+  /** `by` is `ctrl-c`, or who runs `xylem share rm`: a login or `admin-dir`. */
+  endShare: { readonly owner: string; readonly by: string };
   /** Adds or removes the web app with `xylem apps`. With `isReviewed`, adds it as the web UI's form does. */
   setApp: { readonly isPresent: boolean; readonly isReviewed?: boolean };
   /** These change the first app's OpenID client. The app is given each new secret. */
@@ -236,6 +244,12 @@ export interface Checks {
   sessions: object;
   /** Gets every certificate that Xylem issues for the target, and presents them straight to one of its SSH servers. */
   certificate: OfLogin & { readonly target: Target; readonly server: 'ssh' | 'ssh2'; readonly account: Account };
+  /** Names the site of a running share, which must have been visited, as a target. `echo` is a port that is not shared. */
+  shareSite: OfLogin & {
+    readonly owner: string;
+    readonly via: 'connect' | 'http-connect' | 'publication' | 'app';
+    readonly service?: 'echo';
+  };
   /** Renews the certificate of tokyo's latest site proxy. */
   siteProxy: object;
   /** Renews the certificate of a spare agent days after it has expired, and after `authority.absenceMs` was raised. */
@@ -265,11 +279,17 @@ export interface Attempt {
   /** Whether a visitor connects from the address that `--source` admits. Others claim it in `X-Forwarded-For`. */
   readonly isFromHome?: true;
   readonly isSecondApp?: true;
+  /** Chooses the name under the wildcard. */
+  readonly label?: (typeof LABELS_UNDER_WILDCARD)[number];
+  /** The path that is requested of the app with routes. */
+  readonly url?: string;
+  /** The user whose share is visited. */
+  readonly owner?: string;
   /** The address to which an OpenID sign-in returns, by default `main`. */
   readonly redirect?: Redirect;
   /** The app sends no PKCE challenge, or asks for the `http://` form of its address, or for another port. */
   readonly flaw?: 'no-pkce' | 'http' | 'port';
-  /** The app presents the client secret before the latest one. */
+  /** The app presents the client secret before the latest one, or a guest the share's key before the latest one. */
   readonly withOldSecret?: true;
   /** An OpenID sign-in follows its login at once, so even a brief login has not expired. */
   readonly isPrompt?: true;
@@ -304,6 +324,10 @@ export type Fate = 'open' | 'closed' | 'unknown';
 
 /** Stands for the `Host` that an app must receive: its name, with the root proxy's port. */
 export const OWN_HOST = 'its own host';
+/** Stands for the `Host` that the server behind a share must receive: `localhost`, with its own port. */
+export const LOCAL_HOST = 'its local host';
+/** How the address of a share compares with that of the last share under its owner's name. */
+export const [SAME_ADDRESS, NEW_ADDRESS] = ['at the same address', 'at a new address'];
 /** An app is told the user in plain headers, and not only in the signed assertion. */
 export const IN_PLAIN_HEADERS = ', also in plain headers';
 /** An ID token expires no later than a brief approval does. */

@@ -92,6 +92,8 @@ export interface PathTraits {
   readonly needsAccount?: true;
   /** Each connection starts a process, so random runs choose the path less often. */
   readonly isSlow?: true;
+  /** The path needs an app or a share that only `steps/web-openings.ts` and long random sequences set up. */
+  readonly isWebWork?: true;
 }
 
 const SHELLS: readonly Target[] = ['web:ssh', 'web:ssh2', 'address:ssh'];
@@ -103,6 +105,9 @@ const WEB_TERMINAL = { ...RELAYED_SHELL, channels: ['terminal'] } as const;
 const CLI_SSH = { by: 'login', isSealed: true, isCliSsh: true, needsAccount: true, isSlow: true } as const;
 const KUBECTL = { targets: ['kubernetes:api'], by: 'login', isSealed: true, isSlow: true } as const;
 const DATABASE = { targets: ['orders:sql'], by: 'login', isSealed: true, isSlow: true } as const;
+
+/** A share offers the web server on loopback, which tokyo's agent offers too. That site has no part in a visit. */
+const SHARE = { targets: ['app:http'], isWebWork: true } as const;
 
 const TRAITS = {
   'forward-tcp': { targets: STREAMS, by: 'login', isSealed: true, isSlow: true },
@@ -141,6 +146,13 @@ const TRAITS = {
   'web-app': { targets: ['web:http'], by: 'login' },
   /** Sends the token in `Xylem-Authorization`, as scripts behind an ingress do. */
   'web-app-ingress': { targets: ['web:http'], by: 'login' },
+  /** A name under the wildcard, and a path of the app with routes. The oracle decides which target must answer. */
+  'web-app-wildcard': { targets: ['web:http'], by: 'login', isWebWork: true },
+  'web-app-route': { targets: ['web:http'], by: 'login', isWebWork: true },
+  /** `xylem share`, opened after a sign-in, with its key, and without either. */
+  share: { ...SHARE, by: 'login' },
+  'share-key': { ...SHARE, by: 'anyone' },
+  'share-public': { ...SHARE, by: 'anyone' },
   /** A sign-in to the first app with OpenID Connect, which involves no agent. */
   openid: { targets: ['web:http'], by: 'login' },
   'http-connect': { targets: STREAMS, by: 'login' },
@@ -174,8 +186,23 @@ export const PLACES: readonly Place[] = [
   'published-app',
   'published-passthrough',
 ];
-/** The web apps, which share the port `web:http`. */
-export type App = 'first' | 'second';
+/** The web apps. `exact` is a name under the wildcard. `listUpstreams` gives their targets. */
+export const APPS = ['first', 'second', 'wildcard', 'exact', 'routed'] as const;
+export type App = (typeof APPS)[number];
+/** What can precede the wildcard's domain in a visited name. */
+export const LABELS_UNDER_WILDCARD = ['pr-1', 'pr-2', 'exact', 'deep.pr-1'] as const;
+/** The paths that are requested of the app with routes. From `/api/../admin` on, they could mean two routes. */
+export const ROUTED_URLS = [
+  '/',
+  '/api',
+  '/apiary',
+  '/api/docs/index',
+  '/api/a%2Fb',
+  '/api/../admin',
+  '/api%2Fusers',
+  '//api',
+  '/api;v=1/users',
+] as const;
 /** The redirect addresses that the first app's OpenID client can have. */
 export const REDIRECTS = ['main', 'other'] as const;
 /** `loopback` is the address of a desktop app, which is registered without a port. */

@@ -31,8 +31,8 @@ function dialPort(login: string, keep: string): readonly Step[] {
 /** Aims each path at the apps' port, or at its usual target if it cannot carry a stream. */
 function tryPaths(isSlow: true | undefined): readonly Step[] {
   return keysOf(PATHS).flatMap((path) => {
-    const { targets, by, needsAccount } = PATHS[path];
-    if (by === 'anyone' || DEPENDENT.includes(path) || PATHS[path].isSlow !== isSlow) return [];
+    const { targets, by, needsAccount, isWebWork } = PATHS[path];
+    if (by === 'anyone' || isWebWork || DEPENDENT.includes(path) || PATHS[path].isSlow !== isSlow) return [];
     const aimed = targets.includes('web:echo') ? (['web:http'] as const) : targets.slice(0, 1);
     return aimed.map((target) =>
       open(path, by === 'login' ? ALICE : 'alice', target, needsAccount && { account: 'root' }),

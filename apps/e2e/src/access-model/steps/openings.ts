@@ -21,15 +21,16 @@ import { OPENID_OPENINGS } from './openid-openings.ts';
 import { KEY_OPENINGS } from './key-openings.ts';
 import { APP_OPENINGS, LONG_APP_OPENINGS } from './app-openings.ts';
 import { LONG_SITE_OPENINGS, SITE_OPENINGS } from './site-openings.ts';
+import { LONG_WEB_OPENINGS, WEB_OPENINGS } from './web-openings.ts';
 
-/** Tries each path that needs no other connection. Standby, `ssh-local` and databases have their own openings. */
+/** Tries each path that needs no other connection. The others, databases and web work have their own openings. */
 function everyPath(isKept: boolean, login: string = ALICE, suffix = ''): readonly Attempt[] {
   const dependent: readonly Path[] = ['ssh-other-port', 'terminal-reattach', 'terminal-watch', 'standby', 'ssh-local'];
   return keysOf(PATHS).flatMap((path) => {
-    const { targets, by, needsAccount } = PATHS[path];
+    const { targets, by, needsAccount, isWebWork } = PATHS[path];
     const as = { login: { as: login }, 'ssh-key': { as: 'alice' }, anyone: {} }[by];
     const more = { ...(needsAccount && { account: 'root' as const }), ...(isKept && { keep: `${path}${suffix}` }) };
-    return dependent.includes(path) || targets.some(isDatabase)
+    return dependent.includes(path) || isWebWork || targets.some(isDatabase)
       ? []
       : targets.slice(0, 1).map((target) => ({ open: path, target, ...as, ...more }));
   });
@@ -759,6 +760,7 @@ export const OPENINGS = {
     ...DELEGATION_OPENINGS,
     ...KEY_OPENINGS,
     ...APP_OPENINGS,
+    ...WEB_OPENINGS,
     ...OPENID_OPENINGS,
     ...BROWSER_OPENINGS,
     ...PIN_OPENINGS,
@@ -809,6 +811,7 @@ export const OPENINGS = {
     ...LONG_DELEGATION_OPENINGS,
     ...LONG_LASTING_OPENINGS,
     ...LONG_APP_OPENINGS,
+    ...LONG_WEB_OPENINGS,
     ...LONG_SITE_OPENINGS,
     'withdrawn-node-on-every-path': [
       policy([EVERYTHING, CLUSTER], { cutOpenConnections: false }),

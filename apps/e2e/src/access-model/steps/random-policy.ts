@@ -115,6 +115,30 @@ export function editApps(random: Random, policy: Policy): Policy {
   return { ...policy, rules: [...policy.rules.filter(({ name }) => name !== added.name), added] };
 }
 
+/** Changes `sharing`, or the wildcard, the routes and one rule for them. */
+export function editWebWork(random: Random, policy: Policy): Policy {
+  if (random.chance(0.5)) {
+    const ways = random.some(['users', 'key', 'public'], 0.8);
+    return { ...policy, sharing: { subjects: random.some(SUBJECTS, 0.6), ways } };
+  }
+  const added: Rule = {
+    name: 'web-work',
+    effect: 'allow',
+    subjects: random.some(SUBJECTS, 0.5),
+    apps: random.some(['wildcard', 'routed']),
+    ...random.pick([{}, {}, { effect: 'deny' }, { mfa: 'long' }]),
+  };
+  const routes = random
+    .some(['/api', '/api/docs'])
+    .map((prefix) => [prefix, random.pick(['web:http', 'app:http'])] as const);
+  return {
+    ...policy,
+    wildcard: random.pick(['alone', 'with an exact app']),
+    routedApp: { routes: Object.fromEntries(routes) },
+    rules: [...policy.rules.filter(({ name }) => name !== added.name), added],
+  };
+}
+
 /** Sets a key to a value, or removes the key if it is set. */
 function toggle<Holder extends object, Key extends keyof Holder>(holder: Holder, key: Key, value: Holder[Key]): Holder {
   const toggled = { ...holder, [key]: value };
@@ -151,7 +175,7 @@ function editRules(random: Random, { rules }: Policy): readonly Rule[] {
 
 const EDITS: Readonly<
   Record<
-    Exclude<keyof Policy, 'appSite' | 'secondApp' | 'plainHeaders'>,
+    Exclude<keyof Policy, 'appSite' | 'secondApp' | 'plainHeaders' | 'wildcard' | 'routedApp' | 'sharing'>,
     readonly [weight: number, edit: (random: Random, policy: Policy) => Policy]
   >
 > = {

@@ -1,5 +1,6 @@
 /** Seeded random sequences. They depend only on the seed and on the oracle, so a seed always gives the same steps. */
 import { expectStep } from '../oracle/oracle.ts';
+import { isShare } from '../oracle/shares.ts';
 import { isLoginValid } from '../oracle/state.ts';
 import type { State } from '../oracle/state.ts';
 import { FILE_ACTIONS } from '../oracle/steps.ts';
@@ -8,10 +9,12 @@ import {
   ACCOUNTS,
   DATABASES,
   HOME_KEY,
+  LABELS_UNDER_WILDCARD,
   PATHS,
   PLACES,
   PUBLIC_KEY,
   REDIRECTS,
+  ROUTED_URLS,
   SIGNING_KEYS,
   WITHDRAWABLE,
   isDatabase,
@@ -27,6 +30,7 @@ import {
   editDatabaseRules,
   editPolicy,
   editApps,
+  editWebWork,
   proposeForm,
 } from './random-policy.ts';
 import { Random } from './random.ts';
@@ -82,8 +86,8 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   setPolicy: [
     30,
     ({ random, state, index }) => {
-      const edit =
-        index >= FIRST_SLOW_STEP && random.chance(0.35) ? random.pick([editDatabaseRules, editApps]) : editPolicy;
+      const isSlow = index >= FIRST_SLOW_STEP && random.chance(0.45);
+      const edit = isSlow ? random.pick([editDatabaseRules, editApps, editWebWork]) : editPolicy;
       return { policy: edit(random, state.policy) };
     },
   ],
@@ -261,6 +265,20 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
       return { ...ofLogin(source), place, ...keyAt(source, place) };
     },
   ],
+  expirePublication: [slow(20), (source) => ({ ...ofLogin(source), place: source.random.pick(PLACES) })],
+  startShare: [
+    slow(12),
+    ({ random }) => ({
+      login: random.pick(LOGINS),
+      ...(random.chance(0.5) && { to: [random.pick(['bob', 'group:dev', 'group:ops'])] }),
+      ...(random.chance(0.5) && { key: random.pick(['saved', 'new']) }),
+      ...(random.chance(0.2) && { isPublic: true }),
+    }),
+  ],
+  endShare: [
+    slow(5),
+    ({ random }) => ({ owner: random.pick(NAMES), by: random.pick(['ctrl-c', 'admin-dir', ...LOGINS]) }),
+  ],
   apply: [
     8,
     (source) => {
@@ -341,6 +359,8 @@ const CHECKS: { readonly [Kind in keyof Checks]: Proposer<Checks[Kind]> } = {
       account: source.random.pick(ACCOUNTS),
     }),
   ],
+  // Only an opening can make sure that a visit has put the site into the audit log.
+  shareSite: [0, (source) => ({ ...ofLogin(source), owner: 'alice', via: 'connect' })],
   siteProxy: [0, none],
   lateRenewal: [slow(0.005), ({ random }) => ({ isRevoked: random.chance(0.5) })],
   lateReturn: [
@@ -376,7 +396,13 @@ function proposeTry(source: Source): Attempt | Check {
     return { check: kind, ...fields } as Check;
   }
   const open = random.weighted(keysOf(PATHS), (path) =>
-    path === 'standby' || PATHS[path].targets.some(isDatabase) ? slow(0.2)(source) : PATHS[path].isSlow ? 0.3 : 1,
+    PATHS[path].isWebWork
+      ? slow(1)(source)
+      : path === 'standby' || PATHS[path].targets.some(isDatabase)
+        ? slow(0.2)(source)
+        : PATHS[path].isSlow
+          ? 0.3
+          : 1,
   );
   const { targets, by, needsAccount, channels = [] } = PATHS[open];
   const attempt = {
@@ -388,6 +414,9 @@ function proposeTry(source: Source): Attempt | Check {
     ...(open === 'web-app' && state.browser !== undefined && random.chance(0.6) && { as: state.browser }),
     ...((open === 'published-host' || open === 'published-app') && { isRespelled: index % 2 === 0 }),
     ...(open === 'web-app' && state.policy.secondApp && random.chance(0.5) && { isSecondApp: true as const }),
+    ...(open === 'web-app-wildcard' && { label: random.pick(LABELS_UNDER_WILDCARD) }),
+    ...(open === 'web-app-route' && { url: random.pick(ROUTED_URLS) }),
+    ...(isShare(open) && { owner: random.pickName(state.shares.keys()) }),
     ...(open === 'openid' &&
       random.pick([{}, {}, { redirect: 'other' }, { withOldSecret: true }, { flaw: 'http' }] as const)),
     ...(needsAccount && { account: random.pick(ACCOUNTS) }),

@@ -9,9 +9,10 @@ import type { ModelDeployment } from '../deployment.ts';
 /** Uses TLS only for a client certificate or a site proxy, which passes plain HTTP to the server. */
 export function connectToHost(
   deployment: ModelDeployment,
-  { host, localAddress, tls }: Pick<HttpVisit, 'host' | 'localAddress' | 'tls'>,
+  { host, localAddress, tls, isAtServer }: Pick<HttpVisit, 'host' | 'localAddress' | 'tls' | 'isAtServer'>,
   protocol: string,
 ): Socket {
+  if (isAtServer) return deployment.connectToRoot();
   const socket = deployment.connectToApp(localAddress);
   if ((tls ?? deployment.siteProxy) === undefined) return socket;
   const servername = host.toLowerCase().replace(/\.?:\d+$/, '');
