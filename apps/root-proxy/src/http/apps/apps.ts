@@ -60,7 +60,7 @@ import type { AppSignInDeps } from './sign-in.ts';
 import { acceptsCertificates } from '../../published/keys.ts';
 import { chooseAuthMethod, findPublicEntry, hasCredentials } from './auth-method.ts';
 import type { AppRequest, ClientConnection } from './types.ts';
-import { assertOpensApp, checkSecondFactors } from './route-access.ts';
+import { checkSecondFactors } from './route-access.ts';
 import { selectRoute } from './select-route.ts';
 import { dialUpstream } from './upstream-dial.ts';
 import { upstreamTlsFor } from './upstream-tls.ts';
@@ -432,7 +432,6 @@ export class WebAppProxy {
     if (authMethod !== 'sign-in') return this.#identifyVisitor(request);
     const session = await authenticateAppRequest(request, this.#deps);
     const { user, login, tokenRoot, assertion, signedInUntilMs, ask, reauthorize } = session;
-    assertOpensApp(this.#deps, request, user);
     // Rules with `mfa` do not close open connections, so none lasts longer than an ordinary login.
     const notAfterMs = Math.min(
       signedInUntilMs ?? session.notAfterMs,

@@ -1,4 +1,4 @@
-import { isNetworkPattern, matchesNetworkPattern, parsePort } from '@xylem/base';
+import { formatTarget, isNetworkPattern, matchesNetworkPattern, parsePort } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { AccessEnd } from '@xylem/api';
 import type { SiteLabelMap } from '@xylem/policy/labels';
@@ -227,7 +227,7 @@ export class DialAuthorizer {
     const outside = dial.delegation && findScopeDenial(dial.delegation, dial);
     if (outside !== undefined) return outside;
     const question = this.#questionOf(dial);
-    const denial = this.#decide(dial, question);
+    const denial = this.#decide(dial, question) ?? this.#decideApp(question);
     const suspension = denial && this.suspension(dial.user);
     if (suspension !== undefined) return { reason: 'other', detail: suspension };
     if (denial === undefined || question.isDatabase !== undefined || !this.#hasDatabaseRules) return denial;
@@ -238,6 +238,13 @@ export class DialAuthorizer {
     if (asDatabase === undefined) return undefined;
     const isMoreHelpful = asDatabase.reason === 'approval-required' || asDatabase.reason === 'seal-required';
     return denial.reason === 'policy' && isMoreHelpful ? asDatabase : denial;
+  }
+
+  /** A rule for a route's port does not open the app, so a dial to a route needs the app's own upstream too. */
+  #decideApp(question: PolicyQuery): Denial | undefined {
+    const app = this.served.apps.get(question.app ?? '');
+    if (app?.options?.routes === undefined || formatTarget(app) === formatTarget(question)) return undefined;
+    return this.refusal({ ...app, user: question.user, app: question.app });
   }
 
   #decide(dial: DialAccessRequest, question: PolicyQuery): Denial | undefined {
