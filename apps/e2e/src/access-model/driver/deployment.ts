@@ -35,10 +35,10 @@ import { SiteOwner } from './owner.ts';
 import { People } from './people.ts';
 import { APP_HOSTS, CANARY_PORTS, KEEPER, formatPolicy } from './policy-text.ts';
 import { Programs } from './programs.ts';
+import type { Program } from './programs.ts';
 import { Recordings } from './recordings.ts';
 import { Registry, kill, launch, toEnrolmentAddresses } from './registry.ts';
 import type { ServiceHome } from './registry.ts';
-import type { ShareRun } from './shares.ts';
 
 /** The shortest `authority.userTtlMs` that a registry accepts. */
 export const BRIEF_MS = 60_000;
@@ -61,6 +61,16 @@ export interface Topology {
   readonly isForwarded?: boolean;
   /** Visitors of apps and published hosts connect to a site proxy of berlin. */
   readonly hasSiteProxy?: boolean;
+}
+
+/** A user's latest run of `xylem share`, which may have ended. */
+export interface ShareRun {
+  readonly program: Program;
+  readonly host: string;
+  /** The login's directory, in which the key is kept. */
+  readonly directory: string;
+  /** The key as it was first printed, and the one that it replaced. */
+  readonly keys: readonly string[];
 }
 
 interface ModelProxy {

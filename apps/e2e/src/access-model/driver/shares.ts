@@ -12,19 +12,8 @@ import { LOCAL_HOST, NEW_ADDRESS, SAME_ADDRESS } from '../oracle/steps.ts';
 import type { Actions, Attempt, Checks } from '../oracle/steps.ts';
 import { ALLOWED, Refusal, awaitGreeting, refused } from './channel.ts';
 import type { Observation } from './channel.ts';
-import type { ModelDeployment } from './deployment.ts';
+import type { ModelDeployment, ShareRun } from './deployment.ts';
 import { visitHost } from './paths/web.ts';
-import type { Program } from './programs.ts';
-
-/** A user's latest run of the command, which may have ended. */
-export interface ShareRun {
-  readonly program: Program;
-  readonly host: string;
-  /** The login's directory, in which the key is kept. */
-  readonly directory: string;
-  /** The key as it was first printed, and the one that it replaced. */
-  readonly keys: readonly string[];
-}
 
 const started = z.object({ host: z.string(), key: z.string().optional() });
 const NOT_ALLOWED = 77;

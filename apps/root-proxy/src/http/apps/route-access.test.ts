@@ -31,11 +31,11 @@ test('the sign-in asks for the second factor that only a route needs', async () 
 });
 
 const allowSite = (site) => ({ name: site, allow: ['ann'], sites: [site], nodes: ['*'] });
-for (const [subject, rule, app, staysOpen] of [
-  ['the app', OPEN, HOST, true],
-  ["the app's own upstream", allowSite('berlin'), HOST, true],
-  ["only the route's node", allowSite('tokyo'), HOST, false],
-  ["only the route's node", allowSite('tokyo'), undefined, true],
+for (const { subject, rule, app, staysOpen } of [
+  { subject: 'the app', rule: OPEN, app: HOST, staysOpen: true },
+  { subject: "the app's own upstream", rule: allowSite('berlin'), app: HOST, staysOpen: true },
+  { subject: "only the route's node", rule: allowSite('tokyo'), app: HOST, staysOpen: false },
+  { subject: "only the route's node", rule: allowSite('tokyo'), staysOpen: true },
 ])
   test(`under a rule for ${subject}, a connection to ${app ? 'the route' : 'that node'} ${staysOpen ? 'stays open' : 'closes'}`, () => {
     const dial = { user: 'ann', leaf: 'tokyo', node: 'api', port: 80, app };
