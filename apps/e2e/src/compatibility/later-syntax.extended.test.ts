@@ -74,7 +74,8 @@ test('0.8 reads the policy, keeps closed what it cannot enforce, and loses nothi
     for (const host of ['shop.test', ...standIns]) await assert.rejects(get(host), /403/, host);
     assert.notEqual(await get('pr-1.preview.test').catch(String), '/api/x');
   };
-  const show = async (...flags) => (await deployment.administer('policy', 'get', ...flags)).out;
+  const show = async (...flags) =>
+    (await deployment.administer('policy', 'get', ...flags)).out.replace(/^# xylem policy version.*\n/, '');
   await assertClosed();
   await restart(xylemCommand());
   assert.equal(await show(), POLICY);
