@@ -21,6 +21,7 @@ const POLICY = `apps:
   panel.apps.example: { upstream: 'other.berlin:80', embedOrigins: 'http://${HOST}' }
 rules:
   - { name: all, allow: [alice], leaves: ['*'], nodes: [wiki] }
+sharing: [{ allow: [alice], domain: share.example }]
 `;
 
 interface SendOptions {
@@ -307,6 +308,12 @@ describe('an app', () => {
     assert.deepEqual(await leave(page()), [204, '"cache"']);
     assert.deepEqual(await leave(page(), 'GET'), [403, undefined]);
     assert.deepEqual(await leave('http://other.apps.example'), [403, undefined]);
+  });
+
+  test('the cache of a share that has ended is cleared too', async () => {
+    const options = { method: 'POST', host: '3000-alice-k3v7q2xa.share.example' };
+    const { statusCode, headers } = (await send('/.xylem/leave', { origin: page() }, options)).resume();
+    assert.deepEqual([statusCode, headers['clear-site-data']], [204, '"cache"']);
   });
 
   test('A40: can set cookies only for its own host, and cannot set the session cookie', async () => {

@@ -261,14 +261,18 @@ export class WebAppProxy {
     let request: AppRequest | undefined;
     let client: AppClient | undefined;
     const [host, { shares }] = [normalizeHost(exchange.headers.host ?? ''), this.#deps.authorizer.served];
-    if (this.#isVacantShare(host)) await shares.awaitStart(host, SHARE_WAIT_MS);
-    if (this.#isVacantShare(host)) return exchange.fail(explainToBrowser(exchange, NO_SHARE));
+    const isLeave = exchange.target === APP_LEAVE_PATH;
+    if (!isLeave && this.#isVacantShare(host)) await shares.awaitStart(host, SHARE_WAIT_MS);
+    if (!isLeave && this.#isVacantShare(host)) return exchange.fail(explainToBrowser(exchange, NO_SHARE));
     const site = shares.byHost.get(host)?.leaf;
     if (site !== undefined) {
       const describeVisitor = () => ({ user: client?.user ?? '', admittedBy: (client && request?.authMethod) ?? '' });
       watchRequest(exchange, describeVisitor, (logged) => this.#deps.requestLog.add(site, logged));
     }
     try {
+      // The browser may still hold the pages of a share that has ended.
+      if (this.#isVacantShare(host))
+        return await serveLeave({ exchange, scheme: chooseScheme(source, isTls), path: APP_LEAVE_PATH }, this.#deps);
       request = this.#resolve(exchange, source, isTls, connection);
       this.#keys.assertSource(request, request.publications[0]?.sources);
       const preflight = preflightHeaders(request);
@@ -332,7 +336,7 @@ export class WebAppProxy {
     if (app === undefined || !this.isApp(host) || published?.passthrough === true)
       throw new HttpStatusError(421, 'There is no app with this host name.');
     const clientAddress = extractHost(source);
-    const scheme = isLoopback(clientAddress) && !isTls ? 'http' : 'https';
+    const scheme = chooseScheme(source, isTls);
     const rest = exchange.target.replace(ABSOLUTE_FORM, '');
     const path = rest.startsWith('/') || exchange.target === '*' ? rest : `/${rest}`;
     const publications = this.#deps.authorizer.served.publicationsAt(host);
@@ -514,4 +518,8 @@ export class WebAppProxy {
     const home = authMethod === 'sign-in' ? origin : '';
     exchange.fail(explainToBrowser(exchange, reply, { name: request.app.title ?? host, home, signIn }));
   }
+}
+
+function chooseScheme(source: string, isTls: boolean): AppRequest['scheme'] {
+  return isLoopback(extractHost(source)) && !isTls ? 'http' : 'https';
 }

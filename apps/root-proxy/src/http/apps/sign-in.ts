@@ -38,6 +38,8 @@ type Session = Extract<Awaited<ReturnType<TokenSessions['enter']>>, { readonly k
 export const APP_SIGN_IN_PATH = '/.xylem/enter';
 /** The reserved path at which the web UI reports that a user has left the browser. */
 export const APP_LEAVE_PATH = '/.xylem/leave';
+
+type WebUiForm = Pick<AppRequest, 'exchange' | 'scheme' | 'path'>;
 /** Carries a script's access token. Unlike the hop-by-hop `Proxy-Authorization`, it passes through load balancers. */
 const TOKEN_HEADER = 'Xylem-Authorization';
 /** Lifetime of a sign-in pass, which the web UI submits immediately. */
@@ -120,7 +122,7 @@ export async function redeemSignInPass(request: AppRequest, deps: AppSignInDeps)
 }
 
 /** Clears what the browser keeps of a user who has signed out, or whom another user has replaced. */
-export async function serveLeave(request: AppRequest, deps: AppSignInDeps): Promise<void> {
+export async function serveLeave(request: WebUiForm, deps: AppSignInDeps): Promise<void> {
   const cleared = answerLeave(request, await readWebUiForm(request, deps));
   const headers = [...cleared, ['Cache-Control', 'no-store']] as const;
   await request.exchange.respond({ status: 204, reason: undefined, headers }, undefined);
@@ -154,7 +156,7 @@ function readAuthorization({ exchange }: AppRequest): ProxyAuthorization {
 }
 
 /** Refuses other origins, which could sign the user in to a different account, or clear the app's storage. */
-async function readWebUiForm({ exchange, scheme }: AppRequest, { browsers }: AppSignInDeps): Promise<URLSearchParams> {
+async function readWebUiForm({ exchange, scheme }: WebUiForm, { browsers }: AppSignInDeps): Promise<URLSearchParams> {
   if (exchange.method !== 'POST' || readOrigin(exchange) !== formatOrigin(scheme, browsers.page))
     throw new HttpStatusError(403, 'This address can only be opened from the sign-in page.');
   const read = readBody(exchange.body?.chunks ?? null, MAX_FORM_BYTES, () => bodyTooLarge(MAX_FORM_BYTES));
