@@ -286,18 +286,13 @@ async function openAreas(context: Context, core: CoreServices): Promise<Omit<Reg
   const fleet = openFleet({ ...shared, identities, joinTokens });
   closers.push(() => fleet.close());
   const appPins = new AppPinStore(shared);
+  const { userTtlMs } = authority;
   const grants = new GrantIssuer({
     signer,
     verifier,
     refusal: (identity, issuedAtMs) => callers.refusal(identity, issuedAtMs),
     findUserState: (user) => directory.get(user).state,
-    leafPolicies: new LeafPolicySigner({
-      signer,
-      policy: activePolicy,
-      shares,
-      mirror,
-      userTtlMs: authority.userTtlMs,
-    }),
+    leafPolicies: new LeafPolicySigner({ signer, policy: activePolicy, shares, mirror, userTtlMs }),
     signAssertion: (user, app, lifetimeMs) => {
       const { state, record } = directory.get(user);
       return browserKeys.assertion(
@@ -336,7 +331,7 @@ async function openAreas(context: Context, core: CoreServices): Promise<Omit<Reg
       logins,
       refusal: (identity, issuedAtMs) => callers.finalRefusal(identity, issuedAtMs),
     }),
-    workloadLogins: new WorkloadLoginService({ ...shared, userTtlMs: authority.userTtlMs }),
+    workloadLogins: new WorkloadLoginService({ ...shared, userTtlMs }),
   };
 }
 

@@ -4,13 +4,13 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { eventually } from '@xylem/testkit/eventually';
-import { decodeJwt } from 'jose';
 import { fetchThrough } from '../openid/relying-party.ts';
 import { startAppSite } from './app-site.ts';
 
 test('a wildcard puts every name of its level behind the sign-in and one rule', async (t) => {
   const ingress = createServer(({ headers }, response) => {
-    const { aud } = decodeJwt(String(headers['xylem-assertion']));
+    const [, claims = ''] = String(headers['xylem-assertion']).split('.');
+    const { aud } = JSON.parse(Buffer.from(claims, 'base64url').toString()) as { aud: string };
     response.end(`${headers.host?.replace(/:\d+$/, '')} for ${String(aud)}`);
   });
   await once(ingress.listen(0, '127.0.0.1'), 'listening');

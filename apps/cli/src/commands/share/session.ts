@@ -36,6 +36,12 @@ const RETRY_MS = 3_000;
 /** If no registry answers in this time, the command exits anyway. The record then expires by itself. */
 const END_TIMEOUT_MS = 2_000;
 const TRANSIENT_STATUSES: readonly number[] = [STATUS.unavailable, STATUS.temporary, STATUS.internal];
+const STATUS_OF_REFUSAL = new Map<string | undefined, CommandError['status']>([
+  ['share-not-allowed', STATUS.denied],
+  ['share-ended', STATUS.failed],
+  ['share-limit', STATUS.failed],
+  ['share-name-taken', STATUS.failed],
+]);
 
 /** Whether a failed renewal may succeed later. During a rolling upgrade, it may reach a registry that knows no shares. */
 export function isTransient(error: unknown): boolean {
@@ -215,8 +221,8 @@ export class ShareSession {
 
 /** Converts the error of a call. The registry words a share's own refusals in full, some with lines for the policy. */
 export function toShareError(error: unknown): unknown {
-  if (!(error instanceof StatusError) || error.reason?.startsWith('share-') !== true)
+  const status = error instanceof StatusError ? STATUS_OF_REFUSAL.get(error.reason) : undefined;
+  if (!(error instanceof StatusError) || status === undefined)
     return toAdminError(error, { adminDir: undefined, isThroughRootProxy: true });
-  const status = error.reason === 'share-not-allowed' ? STATUS.denied : STATUS.failed;
   return new CommandError(status, error.detail.replaceAll(/[^\n]+/g, escapeUnprintable));
 }

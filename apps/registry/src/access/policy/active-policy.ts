@@ -21,7 +21,7 @@ import type { StoreMirror } from '../../store/mirror.ts';
 import { decodePolicyRecord } from '../../store/records/policy-record.ts';
 import { rolledBackError } from '../../store/rollback-hold.ts';
 import type { RollbackHold } from '../../store/rollback-hold.ts';
-import { holdsObsoleteKeys } from '../publications/app-keys.ts';
+import { holdsObsoleteKeys } from './obsolete-keys.ts';
 import { restrictToHold } from './held-policy.ts';
 import { findServerNameConflict, indexServerNames } from './server-names.ts';
 import type { ServerNameSettings } from './server-names.ts';

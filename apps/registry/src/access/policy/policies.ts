@@ -36,7 +36,7 @@ import {
 import type { PolicyRecord, PolicyVersion } from '../../store/records/policy-record.ts';
 import { decodeUser, getUserGroups, toPolicyUser } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
-import { holdsObsoleteKeys } from '../publications/app-keys.ts';
+import { holdsObsoleteKeys } from './obsolete-keys.ts';
 import { describeFallbacks, findHostConflict, findSharingConflicts, listPublications, readApps } from './host-names.ts';
 import type { HostNameDeps } from './host-names.ts';
 import { findOldAppAgents } from './listed-nodes.ts';

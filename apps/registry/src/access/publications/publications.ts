@@ -11,7 +11,7 @@ import {
   allowedPublishLocations,
 } from '@xylem/policy';
 import type { Policy, PolicyDecision, PolicyQuery, PublishLocation, WebApp } from '@xylem/policy';
-import { digestRoutes, holdsObsoleteKeys } from './app-keys.ts';
+import { digestRoutes, holdsObsoleteKeys } from '../policy/obsolete-keys.ts';
 import { assertExactApp } from '../policy/host-names.ts';
 import type { PublishResponse, PublishRequest } from '@xylem/api';
 import { isName, formatTarget, isUdp, parsePort, formatPort, parseTarget, suggest } from '@xylem/base';

@@ -108,7 +108,7 @@ function planStandIns(source: string, written: WrittenPolicy, mark: string): Rec
         : [];
     },
   );
-  const rules = [...groups.values().map((group) => ({ deny: ['everyone'], apps: group })), ...derived];
+  const rules = [...Array.from(groups.values(), (group) => ({ deny: ['everyone'], apps: group })), ...derived];
   return {
     apps: [...apps].map(([host, upstream]) => `"${host}": ${JSON.stringify({ upstream, exclusive: 'true' })}`),
     rules: rules.map((rule, index) => JSON.stringify({ name: index === 0 ? mark : `${mark}.${index + 1}`, ...rule })),
