@@ -112,7 +112,8 @@ export function createAgent(
   tls: AgentCredentials,
 ): AgentComponents {
   const { telemetry, audit, proxy, transport } = services;
-  const [{ leaf, agent, domain, root }, { resolve, shareHost }] = [config, overrides];
+  const { leaf, agent, domain, root } = config;
+  const { resolve, shareHost } = overrides;
   if (!isLeafId(leaf) || !isAgentId(agent)) throw new Error('assertion failed: configuration was not validated');
   setMemoryLimit(config.memoryLimitMb);
   const trust = (): string => retirement.services.own().ca;

@@ -37,12 +37,17 @@ export class ShareAgent {
   /** The detail of the agent's last warning, which usually says why it has no tunnel. */
   lastProblem: string | undefined;
   readonly #agent: DiscoveryAgent;
-  readonly #isMarked: () => boolean;
+  readonly #isListedInPolicy: () => boolean;
 
   constructor({ names, host, port, root, domain, directory, tls, proxy, transport, ...events }: ShareAgentOptions) {
     const { leaf, agent, node } = names;
     const config = AGENT_CONFIG.schema.parse({
-      ...{ leaf, agent, root, domain, identity: { dir: directory }, ops: { listen: '127.0.0.1:0' } },
+      leaf,
+      agent,
+      root,
+      domain,
+      identity: { dir: directory },
+      ops: { listen: '127.0.0.1:0' },
       nodes: [{ name: node, ports: [{ port, address: `${LOOPBACK}:${port}` }] }],
     });
     const warn: Log['warn'] = (_, { detail } = {}) => {
@@ -53,7 +58,7 @@ export class ShareAgent {
     const services = { telemetry, audit: { record: ignore, healthy: true }, proxy, transport };
     const components = createAgent(config, { discovery: DISCOVERY, shareHost: host }, services, tls);
     const { policy } = components;
-    this.#isMarked = () => policy.current()?.policy.shares?.get(leaf)?.host === host;
+    this.#isListedInPolicy = () => policy.current()?.policy.shares?.get(leaf)?.host === host;
     this.#agent = components.agent;
     this.#agent.onSettled = events.onChange;
     this.#agent.requestsLogged = events.onRequests;
@@ -66,7 +71,7 @@ export class ShareAgent {
 
   get state(): ShareAgentState {
     const { claimed, entries, revision } = this.#agent.status();
-    if (claimed === 0 || !this.#isMarked()) return 'offline';
+    if (claimed === 0 || !this.#isListedInPolicy()) return 'offline';
     const isSeeking = entries.some(({ state }) => state === 'seeking' || state === 'backoff');
     return isSeeking || revision === undefined ? 'partial' : 'online';
   }

@@ -175,7 +175,7 @@ test('an administrator allows sharing, sees a share and ends it; an auditor only
   await admin.getByText('No running shares.').waitFor();
 
   await press(admin, 'Change: sharing by group:dev under share.localhost');
-  await field('Take sharing away altogether').check();
+  await field('Do not allow sharing at all').check();
   await press(admin, 'Review');
   await confirm(admin, /Loses\s+group:dev/);
   assert.doesNotMatch(await site.xylem('policy get'), /sharing/);

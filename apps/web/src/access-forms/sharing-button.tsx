@@ -87,9 +87,7 @@ function SharingDialog({ preset, onClose }: { readonly preset: admin.PolicyShari
             onTick={(isOn) => set({ ways: isOn ? [...ways, way] : ways.filter((each) => each !== way) })}
           />
         ))}
-        {!isNew && (
-          <Tick label="Take sharing away altogether" value={remove} onTick={(isOn) => set({ remove: isOn })} />
-        )}
+        {!isNew && <Tick label="Do not allow sharing at all" value={remove} onTick={(isOn) => set({ remove: isOn })} />}
       </AccountForm>
     </Dialog>
   );

@@ -28,7 +28,7 @@ import type { AppForm } from './edits.ts';
 import { RoutesPicker, SubjectsPicker, UpstreamPicker } from './pickers.tsx';
 
 const MAX_NAMED = 10;
-const HOST_ADVICE = `First point the host name to ${location.hostname} in DNS. A wildcard, such as *.preview.example.com, stands for every name of that level. It needs a certificate that you supply.`;
+const HOST_ADVICE = `First point the host name to ${location.hostname} in DNS. A wildcard, such as *.preview.example.com, stands for all direct subdomains. It needs a certificate that you supply.`;
 const LABELS: Readonly<Record<string, string>> = {
   upstream: 'Node and port',
   title: 'Title',

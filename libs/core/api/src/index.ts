@@ -75,6 +75,7 @@ export {
   PUBLISH_PATH,
   SHARE_LINK_PATH,
   hashPublicKey,
+  generatePublicationKey,
   hashPublicationKey,
   isFromSources,
   isUnambiguousPath,

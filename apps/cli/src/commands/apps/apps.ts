@@ -65,7 +65,7 @@ const EXAMPLES = `
 Examples:
   xylem apps add photos.example.com photos.home:2283            add an app that requires sign-in
   xylem apps set photos.example.com --open-to group:family      let a group open it
-  xylem apps add '*.preview.example.com' ingress.berlin:80      add every name of that level
+  xylem apps add '*.preview.example.com' ingress.berlin:80      add all direct subdomains
   xylem apps set shop.example.com --route /api=api.home:8080    send one path to another node
   xylem apps share photos.example.com --for 7d                  print a link for a guest
   xylem apps share git.example.com --name ci --path /api/hooks  print a key for a webhook`;

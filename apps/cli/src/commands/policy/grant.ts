@@ -36,7 +36,7 @@ const SHARING_HELP = `
   users    colleagues, after their sign-in (xylem share --to)
   key      whoever has its key (xylem share --key)
   public   anyone (xylem share --public)
-Or write self to allow shares only for their owner, or none to take sharing away.
+Or write self to allow shares only for their owner, or none to withdraw the permission.
 
 Example:
   xylem policy sharing group:dev share.example users,key`;

@@ -1,8 +1,7 @@
 /** The key of `xylem share --key`. Each name has its own, so that a guest of one share cannot open another. */
-import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { PUBLICATION_KEY_PREFIX } from '@xylem/api';
+import { generatePublicationKey, PUBLICATION_KEY_PREFIX } from '@xylem/api';
 import { makePrivateDirectory, readSecret, writeKeyFile } from '@xylem/pki';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 
@@ -12,13 +11,12 @@ export interface ShareKey {
   readonly save: () => void;
 }
 
-const KEY_BYTES = 32;
-const KEY_SYNTAX = new RegExp(`^${PUBLICATION_KEY_PREFIX}[0-9a-f]{${2 * KEY_BYTES}}$`);
+const KEY_SYNTAX = new RegExp(`^${PUBLICATION_KEY_PREFIX}[0-9a-f]{64}$`);
 
 export async function openShareKey(directory: string, name: string, isReplaced: boolean): Promise<ShareKey> {
   const file = join(directory, 'share-keys', name);
   if (isReplaced || !existsSync(file)) {
-    const secret = `${PUBLICATION_KEY_PREFIX}${randomBytes(KEY_BYTES).toString('hex')}`;
+    const secret = generatePublicationKey();
     const save = (): void => {
       makePrivateDirectory(dirname(file));
       writeKeyFile(file, `${secret}\n`);

@@ -1,6 +1,7 @@
 /**
  * A host name belongs to the server, to an app, to a publication or to shares. Their stores check a new claim here.
- * A wildcard app claims every name under it. Only an exact app may take a name over, from a publication, which then ends; see `displacesPublication`.
+ * A wildcard app claims every name under it. Only an exact app may take a name over, from a publication, which then
+ * ends; see `displacesPublication`.
  */
 import { formatTarget, parsePort, quoteShellWord, suggest } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
@@ -119,10 +120,10 @@ export function describeFallbacks([before, after]: AppsChange): readonly string[
   });
 }
 
-/** Refuses what is stored for one host name, such as a key. `feature` completes "cannot have". */
+/** Throws a RegistryRequestError for a wildcard. `feature` names what needs an exact host name, such as `an OpenID client`. */
 export function assertExactApp(key: string, feature: string): void {
   if (!isWildcard(key)) return;
-  const remedy = 'add an app for the one name that needs it, which then wins over the wildcard';
+  const remedy = 'add an app for the one name that needs it, which then takes precedence over the wildcard';
   throw new RegistryRequestError('invalid', `the wildcard app ${key} cannot have ${feature}`, remedy);
 }
 

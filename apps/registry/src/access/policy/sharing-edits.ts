@@ -1,4 +1,4 @@
-/** The edit of the policy's `sharing` key that its form and its command make. */
+/** Edits the policy's `sharing` key, for `xylem policy sharing` and the web UI. */
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { SHARING_WAYS, parseShareDomain } from '@xylem/policy';
 import type { YamlText } from '@xylem/service/yaml-text';

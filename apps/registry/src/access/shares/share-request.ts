@@ -14,7 +14,7 @@ import type { Policy, SharingWay } from '@xylem/policy';
 import type { user as wire } from '@xylem/wire/admin';
 import type { ShareRecord } from '../../store/records/share-record.ts';
 
-export interface ShareOwner {
+interface ShareOwner {
   readonly user: string;
   /** Distinguishes the user from earlier and later users of the same name. */
   readonly id: string;
@@ -24,7 +24,9 @@ export interface ShareOwner {
 export type WantedShare = Omit<ShareRecord, 'startedAtMs' | 'renewedAtMs' | 'loginAtMs' | 'ended'>;
 
 /** With two hyphens, the three parts of a host name's first label fill its 63 characters. */
-const [MAX_NAME_LENGTH, MAX_USER_LENGTH, TAG_LENGTH] = [32, 21, 8];
+const MAX_NAME_LENGTH = 32;
+const MAX_USER_LENGTH = 21;
+const TAG_LENGTH = 8;
 const MAX_AUDIENCE = 32;
 const BASE32 = 'abcdefghijklmnopqrstuvwxyz234567';
 const WAYS: Readonly<Record<SharingWay, string>> = { users: 'with other users', key: 'by key', public: 'publicly' };

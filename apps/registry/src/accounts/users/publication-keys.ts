@@ -1,6 +1,5 @@
 /** The keys of a user's published hosts. */
-import { randomBytes } from 'node:crypto';
-import { isUnambiguousPath, PUBLICATION_KEY_PREFIX, PUBLIC_KEY_NAME, hashPublicationKey } from '@xylem/api';
+import { isUnambiguousPath, generatePublicationKey, PUBLIC_KEY_NAME, hashPublicationKey } from '@xylem/api';
 import type { NewPublicationKey } from '@xylem/api';
 import { formatTarget, isName, parsePort, suggest } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
@@ -49,7 +48,7 @@ export function createPublicationKey(
       'invalid',
       'a public app has no lifetime, path or certificate; create a key instead',
     );
-  const secret = `${PUBLICATION_KEY_PREFIX}${randomBytes(32).toString('hex')}`;
+  const secret = generatePublicationKey();
   const record: PublicationKey = {
     name,
     hash: publicKeyHash ?? hashPublicationKey(secret),

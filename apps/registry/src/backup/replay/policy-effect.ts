@@ -2,7 +2,7 @@
 import { USERS_PREFIX } from '@xylem/pki';
 import { matchesLabelSelector } from '@xylem/policy/labels';
 import type { Labels } from '@xylem/policy/labels';
-import { isRestrictingRule, matchesSubject, resolvePrincipals } from '@xylem/policy';
+import { isRestrictingRule, listSubjectUses, matchesSubject, resolvePrincipals } from '@xylem/policy';
 import type { Policy, Rule, Subject } from '@xylem/policy';
 import { decodeUser } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
@@ -50,21 +50,8 @@ export function listRestrictingGroups({ rules, requireMfa = [] }: Policy): reado
   return listGroups([...rules.filter(isRestrictingRule).flatMap((rule) => rule.subjects), ...requireMfa]);
 }
 
-export function listNamedGroups({
-  rules,
-  admins,
-  auditors = [],
-  requireMfa = [],
-  sharing = [],
-}: Policy): readonly string[] {
-  const inRules = rules.flatMap(({ subjects, requestable }) => [...subjects, ...(requestable?.approvers ?? [])]);
-  return listGroups([
-    ...inRules,
-    ...admins,
-    ...auditors,
-    ...requireMfa,
-    ...sharing.flatMap(({ subjects }) => subjects),
-  ]);
+export function listNamedGroups(policy: Policy): readonly string[] {
+  return listGroups(listSubjectUses(policy).map(({ subject }) => subject));
 }
 
 /** Returns all of a user's groups. Expired single sign-on groups are included, because they still restrict access. */

@@ -75,7 +75,7 @@ export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
   readonly sessions: Pick<TokenSessions, 'enter' | 'visit'>;
   readonly authorizer: Pick<
     DialAuthorizer,
-    'served' | 'mayDial' | 'refusal' | 'mfaRequirement' | 'hasMfaRule' | 'epoch' | 'cutsOpenConnections' | 'version'
+    'served' | 'mayDial' | 'mfaRequirement' | 'hasMfaRule' | 'epoch' | 'cutsOpenConnections' | 'version'
   >;
   readonly audit: Pick<AuditLog, 'record'>;
   readonly requestLog: Pick<RequestLogSender, 'add'>;

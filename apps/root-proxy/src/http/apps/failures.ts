@@ -58,6 +58,7 @@ const APP_STATUS: Partial<Record<NotConnectedError['outcome'], number>> = {
   invalid: 502,
 };
 
+export const RETRY_SOON = ['Retry-After', '5'] as const;
 /** Methods without side effects, which a client may repeat even if the app has received the first attempt. */
 const SAFE_METHOD = /^(?:GET|HEAD|OPTIONS|TRACE|QUERY|PROPFIND|REPORT|SEARCH)$/;
 
@@ -79,7 +80,7 @@ export function describeAppFailure(error: unknown, request: AppRequest | undefin
     };
   }
   const described = describeUpstreamFailure(error, request);
-  const failure = described && inviteRetry(described, request?.exchange.method ?? '');
+  const failure = described && withRetryAfter(described, request?.exchange.method ?? '');
   if (failure === undefined || request?.authMethod === 'sign-in') return failure;
   // Visitors learn only the cause. The details name nodes and certificates, and quote what the server has sent.
   if (failure.status >= 500)
@@ -89,10 +90,10 @@ export function describeAppFailure(error: unknown, request: AppRequest | undefin
     : failure;
 }
 
-/** Asks the client to come back if the app is only away, unless the request may already have changed something. */
-function inviteRetry(failure: AppFailure, method: string): AppFailure {
+/** Adds `Retry-After` if the app is temporarily unavailable, unless the request may already have changed something. */
+function withRetryAfter(failure: AppFailure, method: string): AppFailure {
   const isRepeatable = failure.status === 503 || (failure.cause === 'tunnel-lost' && SAFE_METHOD.test(method));
-  return isRepeatable ? { ...failure, status: 503, headers: [...failure.headers, ['Retry-After', '5']] } : failure;
+  return isRepeatable ? { ...failure, status: 503, headers: [...failure.headers, RETRY_SOON] } : failure;
 }
 
 function describeUpstreamFailure(error: unknown, request: AppRequest | undefined): AppFailure | undefined {

@@ -3,12 +3,12 @@ import { headerValues } from '@xylem/http-proxy';
 import type { HttpExchange, ResponseHead } from '@xylem/http-proxy';
 import { now } from '@xylem/proxy/clock';
 import type { tunnel as wire } from '@xylem/wire';
+import { RETRY_SOON } from './failures.ts';
 import type { AppFailure } from './failures.ts';
 
 /** How long a request waits for the announcement of a share that may just have started. */
 export const SHARE_WAIT_MS = 1_000;
 const MAX_LOGGED_CHARACTERS = 200;
-const RETRY_SOON = ['Retry-After', '5'] as const;
 const AWAY = 'The machine that shares this address is asleep or offline. Try again when it is back.';
 const AWAY_CAUSES: ReadonlySet<string> = new Set([
   'leaf-offline',

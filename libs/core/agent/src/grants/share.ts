@@ -1,8 +1,8 @@
-/** The last word of the agent inside `xylem share`. It holds whatever rules a registry has signed. */
+/** A check by the agent inside `xylem share`, which applies regardless of the rules that a registry has signed. */
 import type { Denial, GrantRequest, Policy } from '@xylem/policy';
 
 /**
- * Admits only a root proxy's dial for the share's own host name, under a policy that is marked for this share. A
+ * Admits only a root proxy's dial for the share's own host name, under a leaf policy that lists this share. A
  * registry that does not know the share signs an ordinary policy, in which a rule for all sites would match.
  */
 export function findShareDenial(

@@ -1,4 +1,4 @@
-import { hash } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { containsSubnet, parseNetworkPattern, parseSubnet } from '@xylem/base';
 import * as z from 'zod';
@@ -17,6 +17,10 @@ export function publicationLoginId(at: string): string {
 export const PUBLICATION_KEY_PREFIX = 'xylem_pk_';
 /** The path of a share link. The key goes in the URL fragment, which browsers do not send to the server. */
 export const SHARE_LINK_PATH = '/.xylem/key';
+
+export function generatePublicationKey(): string {
+  return `${PUBLICATION_KEY_PREFIX}${randomBytes(32).toString('hex')}`;
+}
 
 /** A key has 256 random bits, so a fast hash is enough. */
 export function hashPublicationKey(secret: string): string {

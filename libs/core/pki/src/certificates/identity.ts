@@ -11,7 +11,7 @@ export type Identity =
   /** A delegated login. Its certificate has the parent login's issue time, so revoking the parent also revokes it. */
   | { readonly kind: 'delegate'; readonly user: string; readonly delegation: Delegation }
   /**
-   * The agent inside `xylem share`. It is no login, and can only carry its own site's connections. Like a delegated
+   * The agent inside `xylem share`. It is not a login, and can only carry its own site's connections. Like a delegated
    * login, it has the login's issue time.
    */
   | { readonly kind: 'share'; readonly user: string; readonly leaf: string; readonly agent: string };

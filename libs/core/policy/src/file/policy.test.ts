@@ -219,7 +219,7 @@ rules:
       `line 2, column 9: groups: invalid user name "Al/ce"; use 1 to 128 of a-z 0-9 . _ @ - ' +`,
       'line 2, column 16: groups: groups cannot be nested; list the users instead',
       'line 3, column 10: admins[1]: everyone cannot be an administrator; list users and groups',
-      'line 4, column 1: unknown key "rule"; valid keys are groups, admins, auditors, rules, apps, recordings, cutOpenConnections, requireMfa',
+      'line 4, column 1: unknown key "rule"; valid keys are groups, admins, auditors, requireMfa, rules, apps, sharing, recordings, cutOpenConnections',
       'line 8, column 14: rules[1].leaves[1]: invalid name pattern "Ber_in"; use 1 to 63 letters, digits or hyphens, with * as a wildcard',
       'line 9, column 13: rules[1].nodes[1]: "db.berlin" includes a site name; put the site in the rule\'s sites list',
       'line 9, column 24: rules[1].nodes[2]: invalid port "0"; use ports from 1 to 65535, as in 80,443 or 8000-8100 or 53/udp, or omit the colon to match every port',

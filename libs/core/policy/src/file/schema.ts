@@ -289,17 +289,7 @@ export const policySchema = z
 export type PolicyKey = keyof z.input<typeof policySchema>;
 export type RuleKey = keyof z.input<typeof ruleSchema>;
 
-const KEYS = [
-  'groups',
-  'admins',
-  'auditors',
-  'rules',
-  'apps',
-  'sharing',
-  'recordings',
-  'cutOpenConnections',
-  'requireMfa',
-];
+const KEYS = Object.keys(policySchema.in.shape);
 const SECTION_KEYS = new Map<unknown, readonly string[]>([
   ['apps', APP_KEYS],
   ['sharing', Object.keys(sharingEntrySchema.in.shape)],

@@ -1,5 +1,5 @@
 /**
- * A rule for the port of an app's own upstream decides about the whole app. This file extends such rules to the app's
+ * A rule for the port of an app's own upstream applies to the whole app. This file extends such rules to the app's
  * routes as app rules, which grant no port.
  */
 import { withApps } from './apps.ts';
@@ -18,7 +18,7 @@ export function withRouteRules(policy: Policy): Policy {
   return { ...policy, rules: [...rules, ...withFreeNames(derived, rules)] };
 }
 
-/** Returns a rule for the routes of each app, for each rule that matches the port of that app's own upstream, under that rule's name. */
+/** Copies each rule that matches the port of an app's own upstream to that app's routes. A copy keeps the rule's name. */
 export function listRouteRules(policy: Policy): readonly Rule[] {
   return [...(policy.apps ?? [])].flatMap(([host, app]) => {
     const routes = listNamedRoutes(host, app);

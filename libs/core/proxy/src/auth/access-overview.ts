@@ -10,6 +10,7 @@ import {
   listRequestablePorts,
   listRequestableRules,
   listRestrictingRules,
+  listSharingDomains,
   matchesSubject,
   resolvePrincipals,
   findRequestableRules,
@@ -61,12 +62,12 @@ export class AccessOverview {
   /** Whether the policy lets the user reach a node, request access, approve a request, or share a port. */
   hasMoreThanApps(user: string): boolean {
     const groups = this.#source.groupsOf(user);
-    const principals = resolvePrincipals(this.#source.policy(), user, groups);
-    const { rules, sharing = [] } = this.#source.policy();
-    if (sharing.some(({ subjects }) => subjects.some((each) => matchesSubject(each, principals)))) return true;
-    return rules.some((rule) => {
+    const policy = this.#source.policy();
+    if (listSharingDomains(policy, user, groups, []).length > 0) return true;
+    const principals = resolvePrincipals(policy, user, groups);
+    return policy.rules.some((rule) => {
       const isOwn = rule.effect === 'allow' && rule.subjects.some((each) => matchesSubject(each, principals));
-      if (isRequestableRule(rule)) return isOwn || isApprover(this.#source.policy(), rule, user, groups);
+      if (isRequestableRule(rule)) return isOwn || isApprover(policy, rule, user, groups);
       return isOwn && rule.apps === undefined;
     });
   }

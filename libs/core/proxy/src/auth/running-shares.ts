@@ -20,18 +20,10 @@ const MAX_WAITING = 2_000;
 const NEVER_MS = Date.UTC(9999, 0);
 
 export class RunningShares {
+  bySite: ReadonlyMap<string, RunningShare> = new Map();
+  byHost: ReadonlyMap<string, RunningShare> = new Map();
   #decoded: ReadonlyMap<string, Share> = new Map();
-  #bySite: ReadonlyMap<string, RunningShare> = new Map();
-  #byHost: ReadonlyMap<string, RunningShare> = new Map();
   readonly #waiting = new Set<() => void>();
-
-  get bySite(): ReadonlyMap<string, RunningShare> {
-    return this.#bySite;
-  }
-
-  get byHost(): ReadonlyMap<string, RunningShare> {
-    return this.#byHost;
-  }
 
   /** Replaces the shares. Returns the sites of those that have started, changed or ended. */
   update(encoded: readonly wire.Share[]): ReadonlySet<string> {
@@ -40,17 +32,17 @@ export class RunningShares {
     const changed = new Set([...sites].filter((site) => !isDeepStrictEqual(before.get(site), after.get(site))));
     if (changed.size === 0) return changed;
     const shares = [...after.values()].map(
-      (share) => (changed.has(share.leaf) ? undefined : this.#bySite.get(share.leaf)) ?? toRunningShare(share),
+      (share) => (changed.has(share.leaf) ? undefined : this.bySite.get(share.leaf)) ?? toRunningShare(share),
     );
     this.#decoded = after;
-    this.#bySite = new Map(shares.map((share) => [share.leaf, share]));
-    this.#byHost = new Map(shares.map((share) => [share.host, share]));
+    this.bySite = new Map(shares.map((share) => [share.leaf, share]));
+    this.byHost = new Map(shares.map((share) => [share.host, share]));
     for (const check of this.#waiting) check();
     return changed;
   }
 
   isStarting(site: string): boolean {
-    return now() - (this.#bySite.get(site)?.announcedAt ?? -Infinity) < START_MS;
+    return now() - (this.bySite.get(site)?.announcedAt ?? -Infinity) < START_MS;
   }
 
   /**
@@ -58,7 +50,7 @@ export class RunningShares {
    * visitors can be faster than the registry's announcement.
    */
   awaitStart(name: string, timeoutMs: number): Promise<void> {
-    const isRunning = (): boolean => this.#bySite.has(name) || this.#byHost.has(name);
+    const isRunning = (): boolean => this.bySite.has(name) || this.byHost.has(name);
     if (isRunning() || this.#waiting.size >= MAX_WAITING) return Promise.resolve();
     const { promise, resolve } = Promise.withResolvers<void>();
     const check = (): void => (isRunning() ? resolve() : undefined);
@@ -72,7 +64,7 @@ export class RunningShares {
 
   /** Returns the publications through which the shares admit clients with a key, or anyone. */
   listPublications(): readonly PublishedDial[] {
-    return [...this.#bySite.values()].flatMap((share) => {
+    return [...this.bySite.values()].flatMap((share) => {
       const { leaf, node, port, user, keyHash, isPublic } = share;
       const entry = { expiresAtMs: NEVER_MS, sources: [] };
       const keys = [
