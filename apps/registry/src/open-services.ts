@@ -20,7 +20,7 @@ import type { UsersAndPolicy } from './open-users-and-policy.ts';
 import type { RegistryServices } from './api/services.ts';
 import { HOLD_KEY } from './backup/original.ts';
 import { OwnLog } from './backup/own-log.ts';
-import { takeTurns } from './certificates/web/acme/publisher-shares.ts';
+import { interleaveByUser } from './certificates/web/acme/order-quotas.ts';
 import { AcmeRenewer } from './certificates/web/acme/renewer.ts';
 import { SUPPLIED_CERTIFICATES_PREFIX, SuppliedCertificates } from './certificates/web/supplied.ts';
 import { encodeAcmeStatus, observeAcme } from './certificates/web/acme/status.ts';
@@ -376,7 +376,7 @@ function openUpdates(
 function listAppHosts({ rules, servedPublications }: ActivePolicy): readonly string[] {
   return [
     ...(rules.policy.apps?.keys() ?? []),
-    ...takeTurns(
+    ...interleaveByUser(
       servedPublications
         .filter(({ at, passthrough }) => (parsePort(at) ?? findSharedAppHost(at) ?? passthrough) === undefined)
         .toReversed(),

@@ -16,8 +16,8 @@ import {
   formatWaitEnd,
   listNewPublished,
   withoutWaitingPublishers,
-} from './publisher-shares.ts';
-import type { SharedAcmeState } from './publisher-shares.ts';
+} from './order-quotas.ts';
+import type { AcmeQuotaState } from './order-quotas.ts';
 import {
   ACME_KEYS,
   decodeAcmeCertificate,
@@ -278,7 +278,7 @@ export class AcmeRenewer {
     );
   }
 
-  async #readState(wanted = this.wantedNames(), publishers = this.#listPublishers()): Promise<SharedAcmeState> {
+  async #readState(wanted = this.wantedNames(), publishers = this.#listPublishers()): Promise<AcmeQuotaState> {
     const { store, names, supplied, excludedNames } = this.#options;
     const excludedHosts = excludedNames?.() ?? [];
     const { record: certificate } = await store.read(ACME_KEYS.certificate, decodeAcmeCertificate);
@@ -336,7 +336,7 @@ export class AcmeRenewer {
     }
   }
 
-  async #saveCertificate(state: SharedAcmeState, issued: Omit<AcmeCertificate, 'orderedMs'>): Promise<void> {
+  async #saveCertificate(state: AcmeQuotaState, issued: Omit<AcmeCertificate, 'orderedMs'>): Promise<void> {
     const now = Date.now();
     const { names, notAfterMs } = issued;
     const certificate: AcmeCertificate = { ...issued, orderedMs: [...recentAcmeOrders(state.certificate, now), now] };
@@ -360,7 +360,7 @@ export class AcmeRenewer {
   }
 
   async #saveFailures(
-    state: SharedAcmeState,
+    state: AcmeQuotaState,
     ordered: readonly string[],
     rejected: readonly RejectedName[],
   ): Promise<void> {
@@ -412,7 +412,7 @@ export class AcmeRenewer {
   }
 }
 
-function planOrder(state: SharedAcmeState): readonly string[] {
+function planOrder(state: AcmeQuotaState): readonly string[] {
   const now = Date.now();
   return planAcmeOrder(withoutWaitingPublishers(state, now), now);
 }

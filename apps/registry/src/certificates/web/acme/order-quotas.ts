@@ -12,17 +12,19 @@ const MAX_ORDERS_FOR_PUBLICATIONS = 30;
 /** A failed order issues no certificate, but Let's Encrypt allows an account only 300 orders in three hours. */
 const MAX_FAILED_ORDERS_PER_HOUR = 6;
 
-export interface SharedAcmeState extends AcmeState {
+export interface AcmeQuotaState extends AcmeState {
   /** The user who has published each host name. Names of the server and of apps are absent. */
   readonly publishers: ReadonlyMap<string, string>;
   readonly charges: readonly AcmeCharge[];
 }
 
 /**
- * Orders host names by turns: each user's oldest, then each user's second, and so on. If a certificate has no room for
+ * Sorts host names round-robin: each user's oldest, then each user's second, and so on. If a certificate has no room for
  * all, the users with the most names lose their newest.
  */
-export function takeTurns(oldestFirst: readonly { readonly at: string; readonly user: string }[]): readonly string[] {
+export function interleaveByUser(
+  oldestFirst: readonly { readonly at: string; readonly user: string }[],
+): readonly string[] {
   const counts = new Map<string, number>();
   const turns = oldestFirst.map(({ at, user }) => {
     const turn = counts.get(user) ?? 0;
@@ -37,7 +39,7 @@ export function takeTurns(oldestFirst: readonly { readonly at: string; readonly 
  * while more orders remain than the user has had, and so never takes more than half of what the others leave.
  */
 export function findPublisherWait(
-  { certificate, charges }: Pick<SharedAcmeState, 'certificate' | 'charges'>,
+  { certificate, charges }: Pick<AcmeQuotaState, 'certificate' | 'charges'>,
   user: string,
   now: number,
 ): { readonly cause: string; readonly untilMs: number } | undefined {
@@ -57,8 +59,8 @@ export function findPublisherWait(
   return { cause, untilMs: Math.min(...ends.filter((atMs) => atMs > now && findCause(atMs) === undefined)) };
 }
 
-/** Returns the state without the changes to the certificate that users without a remaining share have asked for. */
-export function withoutWaitingPublishers(state: SharedAcmeState, now: number): SharedAcmeState {
+/** Returns the state without the changes to the certificate that users without remaining quota have asked for. */
+export function withoutWaitingPublishers(state: AcmeQuotaState, now: number): AcmeQuotaState {
   const { wanted, excluded = [], certificate, publishers } = state;
   const waiting = new Set(new Set(publishers.values()).values().filter((user) => findPublisherWait(state, user, now)));
   const mayOrder = (name: string): boolean => !waiting.has(publishers.get(name) ?? '');
@@ -70,13 +72,13 @@ export function withoutWaitingPublishers(state: SharedAcmeState, now: number): S
 }
 
 /** Returns those of the names that are published, and that the current certificate lacks. */
-export function listNewPublished({ certificate, publishers }: SharedAcmeState, names: readonly string[]): string[] {
+export function listNewPublished({ certificate, publishers }: AcmeQuotaState, names: readonly string[]): string[] {
   return names.filter((name) => publishers.has(name) && certificate?.names.includes(name) !== true);
 }
 
 /** Returns the charges after an order that has added or removed `names`, or that has failed because of them. */
 export function addCharges(
-  { charges, publishers }: SharedAcmeState,
+  { charges, publishers }: AcmeQuotaState,
   names: readonly string[],
   charge: Omit<AcmeCharge, 'user'>,
 ): readonly AcmeCharge[] {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { findPublisherWait, takeTurns } from './publisher-shares.ts';
+import { findPublisherWait, interleaveByUser } from './order-quotas.ts';
 import { HOUR_MS, WEEK_MS } from './schedule.ts';
 
 /** Each order is a user's, or with an empty name an app's. They are one millisecond apart. */
@@ -40,5 +40,5 @@ test('a wait ends when enough orders no longer count', () => {
 
 test("a user's first name comes before another user's second, so that nobody fills the certificate", () => {
   const published = ['a1', 'a2', 'a3', 'b1', 'c1', 'b2'].map((at) => ({ at, user: at.charAt(0) }));
-  assert.deepEqual(takeTurns(published), ['a1', 'b1', 'c1', 'a2', 'b2', 'a3']);
+  assert.deepEqual(interleaveByUser(published), ['a1', 'b1', 'c1', 'a2', 'b2', 'a3']);
 });
