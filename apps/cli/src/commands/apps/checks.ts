@@ -32,10 +32,13 @@ export async function checkApp(
   login: ClientConfig | undefined,
 ): Promise<readonly Finding[]> {
   const clientWarnings = app.openidClient?.warnings ?? [];
+  // The test request reaches only the app's own upstream.
+  const hasUntestedProblem = login !== undefined && app.upstreamProblem !== '' && app.routes.length > 0;
   const checks = {
     dns: checkDns(toSampleHost(app.host), root),
     certificate: checkCertificate(app, root),
     upstream: checkUpstream(app, login),
+    ...(hasUntestedProblem && { health: Promise.resolve(warn(app.upstreamProblem)) }),
     ...(app.rulesProblem && { rules: Promise.resolve(warn(app.rulesProblem)) }),
     ...(app.openidClient && { openid: checkIssuer(app.openidClient.issuer) }),
     ...(clientWarnings.length > 0 && { client: Promise.resolve(warn(clientWarnings.join('; '))) }),

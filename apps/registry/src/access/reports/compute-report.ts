@@ -93,7 +93,10 @@ export function* computeReport(
     const holders = question.hasExternalCa ? listCertificateHolders(policy, timeline, question) : [];
     const users = [...recorded, ...holders.filter(({ name }) => isAsked(name))];
     const approved = yield* listPastApprovals({ policy, period }, recorded, timeline);
-    const state = { period, policy, approved, users, sites: sites.filter((each) => overlaps(each.period, period)) };
+    // The access to a route depends on the site of its app's own upstream.
+    const routed = new Set(policy.apps?.values().flatMap(({ leaf, options }) => (options?.routes ? [leaf] : [])));
+    const needed = timeline.sites.filter(({ leaf }) => leaf === (question.leaf ?? leaf) || routed.has(leaf));
+    const state = { period, policy, approved, users, sites: needed.filter((each) => overlaps(each.period, period)) };
     rows.push(yield* listAccess(state, question), yield* listPublications(state, recorded, question));
     rows.push(yield* listShares(state, timeline, question));
     // A row for each user and app would dwarf a report on everyone.
