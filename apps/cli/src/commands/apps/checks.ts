@@ -85,7 +85,8 @@ async function sendGet(socket: TLSSocket, options: RequestOptions): Promise<Inco
 }
 
 async function checkCertificate(app: admin.App, root: string): Promise<Result> {
-  const [host, { certificateProblem }] = [toSampleHost(app.host), app];
+  const { certificateProblem } = app;
+  const host = toSampleHost(app.host);
   const certificateState = app.isAcmeDisplaced === true ? 'displaced' : app.certificateState;
   if (certificateState === 'issued') return { state: 'ok', text: 'issued through ACME' };
   if (certificateState === 'failed') return warn(certificateProblem);
@@ -153,7 +154,8 @@ export async function checkIssuer(issuer: string): Promise<Result> {
 }
 
 async function checkUpstream(app: admin.App, login: ClientConfig | undefined): Promise<Result> {
-  const [host, { upstream, upstreamProblem }] = [toSampleHost(app.host), app];
+  const { upstream, upstreamProblem } = app;
+  const host = toSampleHost(app.host);
   if (login === undefined)
     return warn(
       upstreamProblem ||
