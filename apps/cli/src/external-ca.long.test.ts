@@ -104,6 +104,13 @@ test('the registry issues nothing and does not listen for enrolment', async () =
   assert.match((await administer('doctor')).out, /^ok +authority: certificates come from an external CA$/m);
 });
 
+test('xylem share says that it needs the built-in CA', async () => {
+  const login = ['--root', root, '--identity-dir', join(tempDir, 'alice')];
+  const { status, err } = await runXylem(['share', String(portOf(nodeAddress)), ...login], { HOME: tempDir });
+  assert.equal(status, 69);
+  assert.match(err, /shares need the built-in CA/);
+});
+
 test('an identity that never joined can be revoked', async () => {
   assert.equal((await dialAs('carol')).status, 0);
   assert.equal((await administer('identities', 'revoke', 'user/carol')).status, 0);

@@ -6,7 +6,7 @@ import { escapeUnprintable } from '@xylem/base';
 import { GrpcChannel, StatusError } from '@xylem/grpc';
 import { ShareAgent } from '@xylem/leaf-agent/share';
 import type { ShareAgentState } from '@xylem/leaf-agent/share';
-import { TransportSelector, withDeadline } from '@xylem/net';
+import { ConnectError, TransportSelector, withDeadline } from '@xylem/net';
 import { createCsr, generatePrivateKey, memoryTlsSource, readIdentityMetadata } from '@xylem/pki';
 import type { FileTlsSource } from '@xylem/pki';
 import { onClockJump } from '@xylem/platform';
@@ -35,6 +35,8 @@ const MIN_RENEWAL_GAP_MS = 500;
 const RETRY_MS = 3_000;
 /** If no registry answers in this time, the command exits anyway. The record then expires by itself. */
 const END_TIMEOUT_MS = 2_000;
+const NEEDS_BUILT_IN_CA =
+  'shares need the built-in CA, and your certificate is not from xylem login; with an external CA, ask an administrator to add an app instead';
 const TRANSIENT_STATUSES: readonly number[] = [STATUS.unavailable, STATUS.temporary, STATUS.internal];
 const STATUS_OF_REFUSAL = new Map<string | undefined, CommandError['status']>([
   ['share-not-allowed', STATUS.denied],
@@ -179,6 +181,9 @@ export class ShareSession {
       await channel.connect();
       return await run(channel);
     } catch (error) {
+      // Only a login stores an owner. With an external CA, root proxies have no enrolment port to pass the call to.
+      if (this.#owner === undefined && error instanceof ConnectError && error.stage === 'tls')
+        throw new CommandError(STATUS.unavailable, NEEDS_BUILT_IN_CA, { cause: error });
       throw toShareError(error);
     } finally {
       channel.close();
@@ -221,6 +226,8 @@ export class ShareSession {
 
 /** Converts the error of a call. The registry words a share's own refusals in full, some with lines for the policy. */
 export function toShareError(error: unknown): unknown {
+  if (isUnimplemented(error))
+    return new CommandError(STATUS.failed, 'shares need registries of 0.9; upgrade the server first', { cause: error });
   const status = error instanceof StatusError ? STATUS_OF_REFUSAL.get(error.reason) : undefined;
   if (!(error instanceof StatusError) || status === undefined)
     return toAdminError(error, { adminDir: undefined, isThroughRootProxy: true });

@@ -60,6 +60,10 @@ for (const [code, reason, status, isRetried] of [
   });
 }
 
+test('a registry that knows no shares is named as too old', () => {
+  assert.match(toShareError(new StatusError(12, 'no')).message, /need registries of 0\.9/);
+});
+
 test("a refusal keeps the policy's lines, and no other control character", () => {
   const error = toShareError(new StatusError(7, 'add:\nsharing:\u001b', { reason: 'share-not-allowed' }));
   assert.equal(error.message, 'add:\nsharing:\\u{1b}');
