@@ -10,7 +10,7 @@ import { registry } from '@xylem/wire/registry';
 import { RevocationChecker } from './revocation-checker.ts';
 
 const HOST = '3000-alice-k3v7q2xa.share.example';
-const TARGET = { leaf: 'xylem-share-a', node: 'share', port: 3_000 };
+const TARGET = { leaf: 'xylem-share-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa', node: 'share', port: 3_000 };
 const SHARE = { host: HOST, target: TARGET, user: 'alice', audience: ['group:dev'], isPublic: false };
 const KEY_HASH = 'a'.repeat(64);
 const POLICY = `
@@ -39,16 +39,20 @@ function apply(authorizer: DialAuthorizer, update: registry.Security): string[] 
 
 test('a change of shares names only their sites, and starts no new epoch', () => {
   const authorizer = new DialAuthorizer(assert.fail);
-  const other = { ...SHARE, host: `x${HOST}`, target: { ...TARGET, leaf: 'xylem-share-b' } };
+  const other = {
+    ...SHARE,
+    host: `x${HOST}`,
+    target: { ...TARGET, leaf: 'xylem-share-bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb' },
+  };
   apply(authorizer, createUpdate(1, []));
   const epoch = Number.parseInt(authorizer.epoch);
   for (const [revision, shares, changed, running] of [
-    [2, [SHARE], ['xylem-share-a'], [HOST]],
+    [2, [SHARE], ['xylem-share-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa'], [HOST]],
     [3, [SHARE], [], [HOST]],
-    [4, [SHARE, other], ['xylem-share-b'], [HOST, other.host]],
+    [4, [SHARE, other], ['xylem-share-bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb'], [HOST, other.host]],
     [2, [], [], [HOST, other.host]],
-    [5, [{ ...SHARE, audience: [] }, other], ['xylem-share-a'], [HOST, other.host]],
-    [6, [other], ['xylem-share-a'], [other.host]],
+    [5, [{ ...SHARE, audience: [] }, other], ['xylem-share-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa'], [HOST, other.host]],
+    [6, [other], ['xylem-share-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa'], [other.host]],
   ] as const) {
     assert.deepEqual(apply(authorizer, createUpdate(revision, shares)), changed, `revision ${revision}`);
     assert.deepEqual([...authorizer.served.shares.byHost.keys()], running);
@@ -134,7 +138,7 @@ test("a share's identity is revoked with the login that started it", () => {
     ['alice', 2_000, false],
     ['bob', 500, false],
   ] as const) {
-    const uris = [`spiffe://x.test/share/${user}/xylem-share-a/share`];
+    const uris = [`spiffe://x.test/share/${user}/xylem-share-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa/share`];
     assert.equal(revoked.isRevoked({ uris, notBeforeMs: issuedAtMs - BACKDATE_MS, address: '' }), isRevoked);
   }
 });
@@ -142,9 +146,9 @@ test("a share's identity is revoked with the login that started it", () => {
 test("only a share's identity opens lanes for a share's site, and for no other site", () => {
   const guard = { domain: 'x.test', roles: new DialAuthorizer(assert.fail), denied: () => undefined };
   for (const [path, kind] of [
-    ['share/alice/xylem-share-a/share', 'share'],
+    ['share/alice/xylem-share-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa/share', 'share'],
     ['share/alice/berlin/a1', 'problem'],
-    ['leaf/xylem-share-a/agent/share', 'problem'],
+    ['leaf/xylem-share-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa/agent/share', 'problem'],
     ['leaf/berlin/agent/a1', 'agent'],
   ])
     assert.equal(authorizeLane({ uris: [`spiffe://x.test/${path}`], address: '' }, guard, 'public').kind, kind, path);

@@ -47,7 +47,7 @@ export const CERTIFICATES: Readonly<Record<string, Identity>> = {
   user: { kind: 'user', user: 'alice' },
   auditor: { kind: 'user', user: 'bob' },
   admin: { kind: 'user', user: 'ada' },
-  share: { kind: 'share', user: 'ada', leaf: 'xylem-share-x', agent: 'share' },
+  share: { kind: 'share', user: 'ada', leaf: 'xylem-share-ffffffffffffffffffffffffffffffff', agent: 'share' },
   local: { kind: 'user', user: 'admin@r1' },
 };
 

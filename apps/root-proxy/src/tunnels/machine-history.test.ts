@@ -50,7 +50,7 @@ test('forgets the agent that was seen least recently once it knows 20,000', () =
 
 test('a share has no history', () => {
   const history = new MachineHistory(() => START_MS);
-  history.observe(tunnelOf('xylem-share-x', 10));
-  history.addTraffic(tunnelOf('xylem-share-x'), 1, 2);
-  assert.deepEqual(history.read('xylem-share-x', 'a1'), history.read('unknown', 'a1'));
+  history.observe(tunnelOf('xylem-share-ffffffffffffffffffffffffffffffff', 10));
+  history.addTraffic(tunnelOf('xylem-share-ffffffffffffffffffffffffffffffff'), 1, 2);
+  assert.deepEqual(history.read('xylem-share-ffffffffffffffffffffffffffffffff', 'a1'), history.read('unknown', 'a1'));
 });

@@ -101,6 +101,7 @@ export {
   findUpstream,
   formatRoutes,
   indexRoutes,
+  isReservedAppName,
   listAllUpstreams,
   listNamedRoutes,
   listUpstreams,

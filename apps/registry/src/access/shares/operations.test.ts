@@ -216,7 +216,7 @@ test("a share's domain overlaps neither the server nor a publication, whichever 
 
 test("no machine can join a share's site", async (t) => {
   const { call, enrol } = await openBench(t);
-  const [leaf, reserved] = ['xylem-share-1', /reserved for shares/];
+  const [leaf, reserved] = ['xylem-share-11111111111111111111111111111111', /reserved for shares/];
   const token = admin.AddTokenRequest.fromPartial({ role: admin.Role.ROLE_AGENT, leaf });
   await assert.rejects(call(AdminService.addToken, token), reserved);
   const addFleetToken = (template: string) =>
@@ -224,9 +224,9 @@ test("no machine can join a share's site", async (t) => {
       AdminService.addFleetToken,
       admin.AddFleetTokenRequest.fromPartial({ leaf: template, maxUses: 9, ttlSeconds: 60 }),
     );
-  await assert.rejects(addFleetToken('xylem-share-{hostname}'), reserved);
+  await assert.rejects(addFleetToken(leaf), reserved);
   const secret = secretOf((await addFleetToken('xylem-{hostname}')).token);
-  const joined = await enrol('/v1/fleet-join', { secret, role: 'agent', name: 'share-1' });
+  const joined = await enrol('/v1/fleet-join', { secret, role: 'agent', name: leaf.replace('xylem-', '') });
   assert.match(JSON.stringify(joined), reserved);
 });
 

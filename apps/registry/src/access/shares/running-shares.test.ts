@@ -6,7 +6,7 @@ import { RunningShares } from './running-shares.ts';
 
 const RECORD = {
   host: '3000-alice-abcdefgh.share.example',
-  target: { leaf: 'xylem-share-1', node: 'share', port: 3_000 },
+  target: { leaf: 'xylem-share-11111111111111111111111111111111', node: 'share', port: 3_000 },
   ...{ user: 'alice', audience: [], isPublic: false, run: 'one', loginAtMs: 1 },
 };
 

@@ -33,7 +33,10 @@ const CASES: Readonly<Record<string, readonly [steps: string, expected: string]>
     '0 lost p1, 0 released p1 s/a, 1 joined p1, 2 claimed p1 s/a',
     '1 joined p1 s/a, 0 lost p1 s/a',
   ],
-  'a share is no machine': ['0 claimed p1 xylem-share-x/share, 9 released p1 xylem-share-x/share', ''],
+  'a share is no machine': [
+    '0 claimed p1 xylem-share-ffffffffffffffffffffffffffffffff/share, 9 released p1 xylem-share-ffffffffffffffffffffffffffffffff/share',
+    '',
+  ],
   'a swapped tunnel is no change': ['0 released p1 s/a, 4 claimed p1 s/a', ''],
   'a longer absence is listed': ['0 released p1 s/a, 5 claimed p1 s/a', '5 claimed p1 s/a, 0 released p1 s/a'],
   'a spare takes over at two root proxies': [

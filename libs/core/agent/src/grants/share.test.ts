@@ -4,7 +4,7 @@ import { GrantBench } from '../testing/grants.ts';
 import { findShareDenial } from './share.ts';
 
 const HOST = '3000-alice-k3v7q2xa.share.example';
-const TARGET = { leaf: 'xylem-share-a', node: 'share', port: 3000 };
+const TARGET = { leaf: 'xylem-share-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa', node: 'share', port: 3000 };
 const SHARE = { ...TARGET, host: HOST, user: 'alice', audience: [], isPublic: false };
 
 for (const [what, share, dial, isAdmitted] of [
@@ -15,7 +15,7 @@ for (const [what, share, dial, isAdmitted] of [
   ['another port', {}, { port: 22 }, false],
   ['another node', {}, { node: 'other' }, false],
   ['a policy that is marked for another host name', { host: 'other.share.example' }, {}, false],
-  ['a policy that is marked for another site', { leaf: 'xylem-share-b' }, {}, false],
+  ['a policy that is marked for another site', { leaf: 'xylem-share-bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb' }, {}, false],
   ['a policy that is not marked', undefined, {}, false],
 ] as const) {
   test(`a share's agent ${isAdmitted ? 'admits' : 'refuses'} ${what}`, () => {

@@ -294,8 +294,9 @@ export function decodeAppsWithOptions(text: string): {
     const entries = z.array(z.tuple([z.string(), z.looseObject({})])).parse(JSON.parse(text || '[]'));
     for (const [host, { requires = APP_RULES, ...written }] of entries) {
       const app = requires === APP_RULES || requires === WILDCARD_APPS ? appSchema.safeParse(written).data : undefined;
-      if (app === undefined) unreadable.push(decodeAppKey(host));
-      else apps.set(decodeAppKey(host), app);
+      const key = requires === WILDCARD_APPS ? decodeAppKey(host) : host;
+      if (app === undefined) unreadable.push(key);
+      else apps.set(key, app);
     }
   } catch {
     unreadable.push('all apps with options');

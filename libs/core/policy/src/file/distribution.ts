@@ -24,13 +24,12 @@ import { decodeNamedApp, encodeNamedApp } from '../rules/routes.ts';
 import { decodeAppKey, encodeAppKey } from '../rules/wildcards.ts';
 
 const texts = z.array(z.string());
-const appKey = z.string().transform(decodeAppKey);
 const distributedRule = z.looseObject({
   effect: z.string(),
   subjects: texts,
   requires: texts.default([]),
   otherwise: z.enum(['deny', 'ignore']).default('deny'),
-  reservedFor: z.array(appKey).optional(),
+  reservedFor: texts.optional(),
 });
 const distributedExtras = z.object({
   title: z.string().optional(),
@@ -51,7 +50,7 @@ const distributedPolicy = z.object({
   admins: texts,
   auditors: texts.optional(),
   apps: z.array(z.tuple([z.string(), z.string()])).optional(),
-  appExtras: z.array(z.tuple([appKey, distributedExtras])).optional(),
+  appExtras: z.array(z.tuple([z.string().transform(decodeAppKey), distributedExtras])).optional(),
   checkedUpstreams: z
     .array(z.object({ node: z.string(), port: z.int(), serverName: z.string().optional() }))
     .optional(),
@@ -77,7 +76,7 @@ const distributedPolicy = z.object({
   /** The names of the rules with `delegate: false`. If this field is absent, no rule may be delegated. */
   undelegable: texts.optional(),
   /** The upstreams of the apps that rules name, by host name. */
-  upstreams: z.array(z.tuple([appKey, z.object({ leaf: z.string(), node: z.string(), port: z.int() })])).optional(),
+  upstreams: z.array(z.tuple([z.string(), z.object({ leaf: z.string(), node: z.string(), port: z.int() })])).optional(),
   rules: z.array(distributedRule),
   /**
    * Post-quantum recipients and the record rules that use them. For an agent that does not read this key, the top-level

@@ -15,7 +15,7 @@ import {
 } from '@xylem/base';
 import { normalizePorts, formatPortSpec } from '../rules/ports.ts';
 import type { Pattern, PublishLocation, PortSpec, Subject, TargetPattern } from '../rules/types.ts';
-import { decodeAppKey, encodeAppKey } from '../rules/wildcards.ts';
+import { encodeAppKey } from '../rules/wildcards.ts';
 
 /** A parsed value, or a one-line error message that includes the remedy. */
 export type PolicyParseResult<Value> =
@@ -162,9 +162,9 @@ export function parseHostName(text: string): PolicyParseResult<string> {
     : failure(`invalid host name ${quoteAscii(text)}; use a DNS name without a port, such as grafana.apps.example`);
 }
 
-/** Parses an app's host name or wildcard. The alias in the distributed form is read as its wildcard. */
+/** Parses an app's host name or wildcard. */
 export function parseAppKey(text: string): PolicyParseResult<string> {
-  const key = decodeAppKey(lowerCase(text));
+  const key = lowerCase(text);
   if (!key.includes('*')) return parseHostName(text);
   // Browsers accept no certificate for a wildcard directly under a top-level domain.
   return HOST_NAME.test(encodeAppKey(key)) && key.split('.').length > 2

@@ -1,5 +1,5 @@
 /** Finds the routes and names in a policy that could not be sent to other components. */
-import { listNamedRoutes, MAX_ROUTED_HOST_LENGTH, removeRouteAliases } from '../rules/routes.ts';
+import { isReservedAppName, listNamedRoutes, MAX_ROUTED_HOST_LENGTH } from '../rules/routes.ts';
 import type { Policy } from '../rules/types.ts';
 import { POLICY_LIMITS } from './schema.ts';
 
@@ -11,8 +11,11 @@ interface RouteProblem {
 export function findRouteProblems({ apps, rules }: Policy): readonly RouteProblem[] {
   const problems: RouteProblem[] = [];
   const checkName = (host: string, path: RouteProblem['path']): void => {
-    if (removeRouteAliases(host) !== host)
-      problems.push({ path, message: `${host} is reserved for Xylem itself; choose another host name` });
+    if (isReservedAppName(host))
+      problems.push({
+        path,
+        message: `${host} is reserved for Xylem itself since 0.9, and is not served; choose another host name`,
+      });
   };
   for (const [index, [host, app]] of [...(apps ?? [])].entries()) {
     checkName(host, ['apps', index]);

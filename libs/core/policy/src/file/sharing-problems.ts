@@ -1,5 +1,5 @@
 /** Finds the apps of a policy that conflict with shares. */
-import { findShareDomain, isShareSite, SHARE_SITE_PREFIX } from '../rules/shares.ts';
+import { findShareDomain, isShareSite } from '../rules/shares.ts';
 import type { Policy, WebApp } from '../rules/types.ts';
 
 export function findSharingProblems(policy: Policy): readonly { path: readonly PropertyKey[]; message: string }[] {
@@ -14,7 +14,7 @@ function findConflict(policy: Policy, host: string, app: WebApp): string | undef
   if (domain !== undefined)
     return `the app ${host} overlaps ${domain}, whose names "sharing" reserves for shares; give shares a domain of their own`;
   if ([app, ...(app.options?.routes ?? [])].some(({ leaf }) => isShareSite(leaf)))
-    return `the app ${host} leads to a share; site names that start with ${SHARE_SITE_PREFIX} are reserved`;
+    return `the app ${host} leads to a share, which only its own address can reach; name a node of another site`;
   const cookieDomain = app.options?.cookieDomain;
   const exposed = cookieDomain && policy.sharing?.find((entry) => `.${entry.domain}`.endsWith(`.${cookieDomain}`));
   if (!exposed) return undefined;

@@ -55,7 +55,7 @@ const source = fc
       (text: string) => text,
       (text: string) => text.trimEnd(),
       (text: string) => text.replace('"*.', String.raw`"\x2a.`).replace('"routes', String.raw`"\x72outes`),
-      (text: string) => text.replace('*.preview', 'Xylem-Any.preview'),
+      (text: string) => text.replace('*.preview', '*.Preview'),
     ),
   })
   .map(({ entries, style, lineEnd, spell }) =>
@@ -78,7 +78,7 @@ test('the stored text has no later syntax, allows nothing more, and comes back w
     fc.pre(readNewPolicy(text).ok);
     const { yaml, undo } = toStoredText(text);
     assert.equal(applyTextEdits(yaml, undo), text);
-    assert.doesNotMatch(yaml, /sharing|outes|plainIdentityHeaders|\*\.|\\x|xylem-any/i);
+    assert.doesNotMatch(yaml, /sharing|outes|plainIdentityHeaders|\*\.|\\x/i);
     const [written, stored] = [read(text), read(yaml)];
     // Release 0.8 derives only the rules that close the ports of exclusive apps.
     const old = {

@@ -5,7 +5,7 @@
  */
 import * as z from 'zod';
 import { formatExpiry } from '../rules/expiry.ts';
-import { decodeAppKey, isWildcard } from '../rules/wildcards.ts';
+import { isWildcard } from '../rules/wildcards.ts';
 import { PolicyDocument } from './document.ts';
 import type { YamlPath } from './document.ts';
 import { formatSubject } from './grammar.ts';
@@ -15,7 +15,7 @@ import { applyTextEdits } from './text-edits.ts';
 import type { TextEdit } from './text-edits.ts';
 
 /** Matches every text with later syntax. A backslash counts too, because escapes can spell any quoted string. */
-const LATER_SYNTAX = /plainIdentityHeaders|routes|sharing|\*\.|xylem-any|\\/i;
+const LATER_SYNTAX = /plainIdentityHeaders|routes|sharing|\*\.|\\/i;
 
 const text = z.string().optional();
 const toMapping = (value: unknown): unknown => (typeof value === 'string' ? { upstream: value } : value);
@@ -65,7 +65,7 @@ export function toStoredText(source: string): { readonly yaml: string; readonly 
 }
 
 function toKey(host: string): string {
-  return decodeAppKey(host.toLowerCase());
+  return host.toLowerCase();
 }
 
 /** A wildcard gets a name that no DNS resolves (RFC 6761). A long domain is shortened to keep the name valid. */

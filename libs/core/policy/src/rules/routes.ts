@@ -71,9 +71,15 @@ export function encodeDialledApp(key: string, app: WebApp | undefined, target: T
   return encodeNamedApp({ ...target, host: key, ...(isRoute && { isRoute }) });
 }
 
+/** A name that only looks like a route's alias is kept, so that its rules never apply to another app. */
 export function decodeNamedApp(app: NamedApp): NamedApp {
-  const host = decodeAppName(app.host);
-  return host === app.host ? app : { ...app, host, isRoute: true };
+  const route = { ...app, host: decodeAppName(app.host), isRoute: true } as const;
+  return encodeNamedApp(route) === app.host ? route : { ...app, host: decodeAppKey(app.host) };
+}
+
+/** Whether a host name has the form of an alias. Release 0.8 could store such an app, which root proxies do not serve. */
+export function isReservedAppName(host: string): boolean {
+  return decodeAppName(host) !== host;
 }
 
 /** Returns the key of the app that a result of `encodeNamedApp` stands for. */

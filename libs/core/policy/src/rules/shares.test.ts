@@ -11,7 +11,7 @@ import { listSharingDomains } from './sharing.ts';
 import type { Policy } from './types.ts';
 
 const HOST = '3000-alice-abcdefgh.share.example';
-const TARGET = { leaf: 'xylem-share-1', node: 'share', port: 3_000 };
+const TARGET = { leaf: 'xylem-share-11111111111111111111111111111111', node: 'share', port: 3_000 };
 const ALL = "{ name: all, allow: [everyone], sites: ['*'], nodes: ['*'], publish: ['*.example'] }";
 const SHARING = 'sharing: [{ allow: [alice], domain: share.example }]';
 const QUERY = { ...TARGET, groups: [], app: HOST, nowMs: 0 };
@@ -38,7 +38,13 @@ for (const [name, rules, query, isAllowed] of [
   ['a share opens no other port', ALL, { user: 'alice', port: 22 }, false],
   ['a share opens no other node', ALL, { user: 'alice', node: 'web' }, false],
   ["another app does not reach a share's port", ALL, { user: 'alice', app: 'wiki.example' }, false],
-  ['a site without a running share admits nobody', ALL, { user: 'alice', leaf: 'xylem-share-2' }, false],
+  ['an ordinary site may have the prefix', ALL, { user: 'alice', leaf: 'xylem-share-lab' }, true],
+  [
+    'a site without a running share admits nobody',
+    ALL,
+    { user: 'alice', leaf: 'xylem-share-22222222222222222222222222222222' },
+    false,
+  ],
   ['a deny rule closes a share', restrict('deny'), { user: 'bob' }, false],
   ['a record rule closes a share', restrict('record'), { user: 'bob' }, false],
   ['a seal rule closes a share', restrict('seal'), { user: 'bob' }, false],
@@ -103,7 +109,7 @@ test('a policy is refused with the cause if sharing is invalid or overlaps an ap
     ['sharing: [{ allow: [a], domain: s.example, to: [b] }]', /valid keys are allow, domain, ways/],
     [`${SHARING}\napps: { wiki.share.example: 'web.berlin:80' }`, /wiki.share.example overlaps share.example/],
     [`${SHARING}\napps: { '*.share.example': 'web.berlin:80' }`, /overlaps share.example/],
-    ["apps: { wiki.example: 'share.xylem-share-1:80' }", /leads to a share/],
+    ["apps: { wiki.example: 'share.xylem-share-11111111111111111111111111111111:80' }", /leads to a share/],
     [`${SHARING}\napps: { a.b.share.example: { upstream: 'web.berlin:80', cookieDomain: share.example } }`, /cookies/],
   ] as const)
     assert.match(JSON.stringify(readNewPolicy(text)), cause);

@@ -2,15 +2,16 @@
 import { toNamedApp, withApps } from './apps.ts';
 import type { Policy, Rule, Share, SharingWay } from './types.ts';
 
-/** Starts the name of every share's site. No machine can join such a site, and no allow rule matches it. */
+/** With 32 hex digits, it is the name of a share's site. No machine can join such a site, and no allow rule matches it. */
 export const SHARE_SITE_PREFIX = 'xylem-share-';
+const SHARE_SITE = new RegExp(`^${SHARE_SITE_PREFIX}[0-9a-f]{32}$`);
 /** The name of a share's only node, and of its only agent. */
 export const SHARE_NODE = 'share';
 /** The name of the derived rule that admits a share's visitors. */
 export const SHARE_RULE = 'sharing';
 
 export function isShareSite(leaf: string): boolean {
-  return leaf.startsWith(SHARE_SITE_PREFIX);
+  return SHARE_SITE.test(leaf);
 }
 
 /** Returns the location of a share's key or public entry, in the form that `findSharedAppHost` reads. */

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeAppsWithOptions, encodeAppsWithOptions } from '../file/apps.ts';
 import { decodeDistributedPolicy, encodeDistributedPolicy } from '../file/distribution.ts';
-import { formatPolicyProblem, readNewPolicy } from '../file/read-policy.ts';
+import { formatPolicyProblem, readNewPolicy, readPolicy } from '../file/read-policy.ts';
 import { findDialledApp } from './apps.ts';
 import { evaluatePolicy, mayPublish } from './decide.ts';
 import { slicePolicyForLeaf } from './rule-index.ts';
@@ -49,6 +49,7 @@ test('a new policy is refused for what a wildcard cannot do', () => {
     ),
     [{ apps: { [KEY]: { upstream: UPSTREAM, cookieDomain: 'preview.example' } } }, /cannot have cookieDomain/],
     [{ apps: { [KEY]: { upstream: UPSTREAM, signInTtl: '7d' } } }, /cannot have signInTtl/],
+    [{ apps: { [encodeAppKey(KEY)]: UPSTREAM } }, /is reserved for Xylem itself/],
     [{ apps: { [KEY]: UPSTREAM }, rules: [deny] }, /pr-1\.preview\.example is served by the wildcard app/],
   ] as const)
     assert.throws(() => read(document), cause);
@@ -77,6 +78,22 @@ test('an agent gets only host names, and decides as the registry does', () => {
       ['carol', undefined, false],
     ] as const)
       assert.equal(isAllowed(each, user, app), expected, `${user} ${app}`);
+});
+
+test('a stored app whose name looks like an alias opens no other app, and keeps its port closed', () => {
+  for (const host of [encodeAppKey(KEY), 'xylem-route-0123abcd.wiki.example']) {
+    const apps = { [host]: { upstream: UPSTREAM, exclusive: true }, 'wiki.example': UPSTREAM };
+    const rules = [
+      { name: 'old', allow: ['alice'], apps: [host] },
+      { name: 'port', allow: ['carol'], sites: ['berlin'], nodes: ['ingress'] },
+    ];
+    const stored = readPolicy(JSON.stringify({ apps, rules }));
+    assert.ok(stored.ok);
+    assert.deepEqual([...decodeAppsWithOptions(encodeAppsWithOptions(stored.policy.apps)).apps.keys()], [host]);
+    const received = decodeDistributedPolicy(encodeDistributedPolicy(stored.policy)) ?? assert.fail();
+    assert.equal(isAllowed(received, 'alice', 'wiki.example'), false, host);
+    assert.equal(isAllowed(received, 'carol', undefined), false, host);
+  }
 });
 
 test('a wildcard is sent only with a requirement that release 0.8 lacks', () => {

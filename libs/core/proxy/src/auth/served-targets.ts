@@ -4,6 +4,7 @@ import {
   findSharedAppHost,
   decodeAppsWithOptions,
   indexIdentityHeaders,
+  isReservedAppName,
   isShareSite,
   isWildcard,
   listRuleApps,
@@ -108,7 +109,7 @@ export class ServedTargets {
   findApp(host: string): FoundApp | undefined {
     const key = isWildcard(host) || this.#unreadableApps.has(host) ? undefined : resolveAppKey(this.#apps, host);
     const app = this.#apps.get(key ?? '');
-    if (key !== undefined && app !== undefined) return { key, host, app };
+    if (key !== undefined && app !== undefined) return isReservedAppName(key) ? undefined : { key, host, app };
     const share = this.shares.byHost.get(host);
     return share && { key: host, host, app: share.app };
   }

@@ -9,6 +9,8 @@ test('a wildcard serves neither its own spelling nor the name of an app that can
   const apps = [
     ['xylem-any.preview.example', { upstream, requires: 'wildcard-apps' }],
     ['exact.preview.example', { upstream }],
+    ['xylem-any.old.example', { upstream }],
+    ['xylem-route-0123abcd.old.example', { upstream }],
     ['later.preview.example', { upstream, requires: 'a later release' }],
   ];
   served.setApps(EMPTY_POLICY, JSON.stringify(apps));
@@ -17,6 +19,9 @@ test('a wildcard serves neither its own spelling nor the name of an app that can
     ['exact.preview.example', 'exact.preview.example'],
     ['later.preview.example', undefined],
     ['*.preview.example', undefined],
+    ['pr-1.old.example', undefined],
+    ['xylem-any.old.example', undefined],
+    ['xylem-route-0123abcd.old.example', undefined],
   ] as const)
     assert.equal(served.findApp(host)?.key, key, host);
   served.setApps(EMPTY_POLICY, '');

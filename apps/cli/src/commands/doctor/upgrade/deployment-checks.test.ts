@@ -35,6 +35,7 @@ function check({ status = {}, policy = 'rules: []', users = [], ...facts }) {
 
 for (const [name, facts, ...expected] of [
   ['nothing', {}],
+  ['a reserved name', { policy: CLOSED_WIKI.replace('wiki', 'xylem-any.a') }, 'fail app names: xylem-any.a.example'],
   ['an agent at the floor', agent('0.7.0')],
   ['an old agent', agent('0.6.0'), 'fail agents: a/a1'],
   ['an old agent that has opted in', agent('0.6.0', { acceptsUpgrades: true }), 'fail agents: a/a1'],

@@ -9,6 +9,7 @@ import {
   KUBERNETES_NODE,
   hasRuleExpired,
   indexIdentityHeaders,
+  isReservedAppName,
   isRestrictingRule,
   listClosedUpstreams,
   listRuleApps,
@@ -122,6 +123,13 @@ const CHANGES: readonly Check[] = [
       [...indexIdentityHeaders(policy.apps)].flatMap(([host, headers]) => (headers === 'signed' ? host : [])),
     effect: 'these apps no longer get Xylem-User and the other plain identity headers, because their ports are open',
     remedy: 'if an app relies on them, run: xylem apps set HOST --exclusive',
+  },
+  {
+    state: 'fail',
+    what: 'app names',
+    find: ({ policy }) => [...(policy.apps?.keys() ?? [])].filter(isReservedAppName),
+    effect: 'these apps are no longer served, because their names are now reserved',
+    remedy: 'give each another host name, also in the rules that name it',
   },
   {
     state: 'fail',
