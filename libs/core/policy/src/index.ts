@@ -35,7 +35,7 @@ export {
   toAppHost,
 } from './rules/apps.ts';
 export type { PolicyKey, RuleKey } from './file/schema.ts';
-export { decodeAppKey, encodeAppKey, isWildcard, resolveAppKey, toSampleHost, toWildcard } from './rules/wildcards.ts';
+export { isWildcard, resolveAppKey, toSampleHost, toWildcard } from './rules/wildcards.ts';
 export type { FoundApp } from './rules/wildcards.ts';
 export { findApproverWarnings } from './file/warnings.ts';
 export type { KnownNames } from './file/warnings.ts';
@@ -132,7 +132,6 @@ export {
   isShareSite,
   listShareWays,
   SHARE_NODE,
-  SHARE_RULE,
   SHARE_SITE_PREFIX,
   toShareKeyLocation,
   toShareRule,
@@ -153,7 +152,6 @@ export type {
   RequestableRule,
   Rule,
   Share,
-  SharingEntry,
   SharingWay,
   Subject,
   TargetPattern,

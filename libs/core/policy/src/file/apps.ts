@@ -129,7 +129,7 @@ const upstreamShape = {
 /** The keys of a route that is written as a mapping. */
 export const ROUTE_KEYS: readonly string[] = Object.keys(upstreamShape);
 
-const toMapping = (value: unknown): unknown => (typeof value === 'string' ? { upstream: value } : value);
+export const toMapping = (value: unknown): unknown => (typeof value === 'string' ? { upstream: value } : value);
 
 const routes = z
   .record(z.string(), z.preprocess(toMapping, z.strictObject(upstreamShape)))

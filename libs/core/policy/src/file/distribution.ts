@@ -17,7 +17,7 @@ import { formatAppTarget, formatPublishLocation, formatSubject, formatTargetPatt
 import { isPostQuantumRecipient } from './recordings.ts';
 import { formatRuleLabels } from './rule-labels.ts';
 import { policySchema, ruleSchema } from './schema.ts';
-import { decodeShares, encodeShare, encodeSharingEntry } from './sharing.ts';
+import { decodeShares, encodedShareSchema, encodeShare, encodeSharingEntry } from './sharing.ts';
 import { formatTemporaryKeys } from './temporary.ts';
 import { listRuleApps, toNamedApp, withApps } from '../rules/apps.ts';
 import { decodeNamedApp, encodeNamedApp } from '../rules/routes.ts';
@@ -38,14 +38,6 @@ const distributedExtras = z.object({
   webdav: z.literal(true).optional(),
   missingKeyStatus: z.enum(['400', '401']).optional(),
 });
-const distributedShare = z.object({
-  host: z.string(),
-  target: z.object({ leaf: z.string(), node: z.string(), port: z.int() }),
-  user: z.string(),
-  audience: texts,
-  keyHash: z.string().optional(),
-  isPublic: z.boolean(),
-});
 const distributedPolicy = z.object({
   admins: texts,
   auditors: texts.optional(),
@@ -57,7 +49,7 @@ const distributedPolicy = z.object({
   cutOpenConnections: z.boolean(),
   sharing: z.array(z.unknown()).optional(),
   /** Only in the leaf policy of a share's site. */
-  shares: z.array(distributedShare).optional(),
+  shares: z.array(encodedShareSchema).optional(),
   groups: z.array(z.tuple([z.string(), texts])),
   userLogins: z.array(z.tuple([z.string(), texts])).optional(),
   recordings: z.object({ recipients: texts }).optional(),

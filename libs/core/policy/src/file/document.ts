@@ -20,6 +20,12 @@ export type YamlValue = string | readonly YamlValue[] | { readonly [key: string]
 
 export type YamlPath = readonly PropertyKey[];
 
+/** A problem whose line and column have not been looked up yet. */
+export interface ProblemAtPath {
+  readonly path: YamlPath;
+  readonly message: string;
+}
+
 /** A scalar's value, and the offsets of its source, including any quotes. */
 interface ScalarSource {
   readonly text: string;

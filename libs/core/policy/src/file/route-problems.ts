@@ -1,16 +1,12 @@
 /** Finds the routes and names in a policy that could not be sent to other components. */
 import { isReservedAppName, listNamedRoutes, MAX_ROUTED_HOST_LENGTH } from '../rules/routes.ts';
 import type { Policy } from '../rules/types.ts';
+import type { ProblemAtPath, YamlPath } from './document.ts';
 import { POLICY_LIMITS } from './schema.ts';
 
-interface RouteProblem {
-  readonly path: readonly PropertyKey[];
-  readonly message: string;
-}
-
-export function findRouteProblems({ apps, rules }: Policy): readonly RouteProblem[] {
-  const problems: RouteProblem[] = [];
-  const checkName = (host: string, path: RouteProblem['path']): void => {
+export function findRouteProblems({ apps, rules }: Policy): readonly ProblemAtPath[] {
+  const problems: ProblemAtPath[] = [];
+  const checkName = (host: string, path: YamlPath): void => {
     if (isReservedAppName(host))
       problems.push({
         path,

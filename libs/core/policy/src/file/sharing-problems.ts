@@ -1,8 +1,9 @@
 /** Finds the apps of a policy that conflict with shares. */
 import { findShareDomain, isShareSite } from '../rules/shares.ts';
 import type { Policy, WebApp } from '../rules/types.ts';
+import type { ProblemAtPath } from './document.ts';
 
-export function findSharingProblems(policy: Policy): readonly { path: readonly PropertyKey[]; message: string }[] {
+export function findSharingProblems(policy: Policy): readonly ProblemAtPath[] {
   return [...(policy.apps ?? [])].flatMap(([host, app], index) => {
     const message = findConflict(policy, host, app);
     return message === undefined ? [] : { path: ['apps', index], message };

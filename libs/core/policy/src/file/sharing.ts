@@ -1,6 +1,6 @@
 /** The forms in which the `sharing` key and running shares are written and distributed. */
 import { quoteAscii } from '@xylem/base';
-import type { Target } from '@xylem/base';
+import * as z from 'zod';
 import type { Share, SharingEntry } from '../rules/types.ts';
 import { formatSubject, parseHostName, parseRuleSubject } from './grammar.ts';
 import type { PolicyParseResult } from './grammar.ts';
@@ -16,14 +16,15 @@ export function parseShareDomain(text: string): PolicyParseResult<string> {
 }
 
 /** A share as in `Share` of registry.proto. */
-export interface EncodedShare {
-  readonly host: string;
-  readonly target?: Target | undefined;
-  readonly user: string;
-  readonly audience: readonly string[];
-  readonly keyHash?: string | undefined;
-  readonly isPublic: boolean;
-}
+export const encodedShareSchema = z.object({
+  host: z.string(),
+  target: z.object({ leaf: z.string(), node: z.string(), port: z.int() }).optional(),
+  user: z.string(),
+  audience: z.array(z.string()),
+  keyHash: z.string().optional(),
+  isPublic: z.boolean(),
+});
+type EncodedShare = z.output<typeof encodedShareSchema>;
 
 export function encodeShare({ host, leaf, node, port, user, audience, keyHash, isPublic }: Share): EncodedShare {
   return { host, target: { leaf, node, port }, user, audience: audience.map(formatSubject), keyHash, isPublic };

@@ -6,6 +6,7 @@
 import * as z from 'zod';
 import { formatExpiry } from '../rules/expiry.ts';
 import { isWildcard } from '../rules/wildcards.ts';
+import { toMapping } from './apps.ts';
 import { PolicyDocument } from './document.ts';
 import type { YamlPath } from './document.ts';
 import { formatSubject } from './grammar.ts';
@@ -18,7 +19,6 @@ import type { TextEdit } from './text-edits.ts';
 const LATER_SYNTAX = /plainIdentityHeaders|routes|sharing|\*\.|\\/i;
 
 const text = z.string().optional();
-const toMapping = (value: unknown): unknown => (typeof value === 'string' ? { upstream: value } : value);
 const route = z.object({ upstream: z.string() });
 const writtenApp = z.preprocess(
   toMapping,

@@ -1,13 +1,9 @@
-/** Finds what a policy may not ask of a wildcard app. */
+/** Finds the options and rules that a wildcard app does not support. */
 import type { Policy } from '../rules/types.ts';
 import { isWildcard, resolveAppKey } from '../rules/wildcards.ts';
+import type { ProblemAtPath } from './document.ts';
 
-interface WildcardProblem {
-  readonly path: readonly PropertyKey[];
-  readonly message: string;
-}
-
-export function findWildcardProblems({ apps, rules }: Policy): readonly WildcardProblem[] {
+export function findWildcardProblems({ apps, rules }: Policy): readonly ProblemAtPath[] {
   const options = [...(apps ?? [])].flatMap(([key, app], index) => {
     const causes = [
       app.options?.cookieDomain && 'cookieDomain, which would let each of its names set cookies for all the others',

@@ -1,5 +1,5 @@
 /**
- * The routes of an app, which send some of its paths to other upstreams. Routes are no access boundary: a rule that names
+ * The routes of an app, which send some of its paths to other upstreams. Routes are not an access boundary: a rule that names
  * an app covers all of its upstreams.
  */
 import { formatTarget } from '@xylem/base';

@@ -1,4 +1,4 @@
-/** Who may share a local port, under which names, and the rule that admits a share's visitors. */
+/** The names of a share, and the rule that admits its visitors. `sharing.ts` decides who may start one. */
 import { toNamedApp, withApps } from './apps.ts';
 import type { Policy, Rule, Share, SharingWay } from './types.ts';
 
@@ -8,7 +8,7 @@ const SHARE_SITE = new RegExp(`^${SHARE_SITE_PREFIX}[0-9a-f]{32}$`);
 /** The name of a share's only node, and of its only agent. */
 export const SHARE_NODE = 'share';
 /** The name of the derived rule that admits a share's visitors. */
-export const SHARE_RULE = 'sharing';
+const SHARE_RULE = 'sharing';
 
 export function isShareSite(leaf: string): boolean {
   return SHARE_SITE.test(leaf);

@@ -11,7 +11,6 @@ const FIRST_LABEL = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?\./;
 export interface FoundApp {
   /** The name under which the policy lists the app. */
   readonly key: string;
-  readonly host: string;
   readonly app: WebApp;
 }
 

@@ -109,9 +109,9 @@ export class ServedTargets {
   findApp(host: string): FoundApp | undefined {
     const key = isWildcard(host) || this.#unreadableApps.has(host) ? undefined : resolveAppKey(this.#apps, host);
     const app = this.#apps.get(key ?? '');
-    if (key !== undefined && app !== undefined) return isReservedAppName(key) ? undefined : { key, host, app };
+    if (key !== undefined && app !== undefined) return isReservedAppName(key) ? undefined : { key, app };
     const share = this.shares.byHost.get(host);
-    return share && { key: host, host, app: share.app };
+    return share && { key: host, app: share.app };
   }
 
   /** Whether a host name is under a domain for shares, but nothing is served there. */
