@@ -72,8 +72,8 @@ function SharingDialog({ preset, onClose }: { readonly preset: admin.PolicyShari
               required
             />
             <p class="dim">
-              Use a domain that serves nothing else, and point all of its names to {location.hostname} in DNS. Browsers
-              warn unless you supply a wildcard certificate for it.
+              Use a separate domain, not a subdomain of the server or an app, and point all of its names to{' '}
+              {location.hostname} in DNS. Browsers warn unless you supply a wildcard certificate for it.
             </p>
           </>
         )}

@@ -22,6 +22,7 @@ import type { RegistryStore } from '../../store/registry-store.ts';
 import { decodeUser, getUserGroups } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 import { decodePolicyRecord } from '../../store/records/policy-record.ts';
+import { findCookieConflict } from './cookie-scope.ts';
 import { findServerNameConflict, indexServerNames } from './server-names.ts';
 import type { Publisher, ServerNameSettings } from './server-names.ts';
 
@@ -82,6 +83,9 @@ export async function findHostConflict(
   const shareDomain = read.ok ? findShareDomain(read.policy, host) : undefined;
   if (shareDomain !== undefined)
     return `${host} is under ${shareDomain}, which the policy reserves for shares; choose a host name outside it`;
+  const exposed =
+    claimant === 'server' && read.ok ? findCookieConflict(listShareDomains(read.policy), host) : undefined;
+  if (exposed !== undefined) return exposed;
   const key = resolveAppKey(read.ok ? read.policy.apps : undefined, host);
   if (key === undefined) return undefined;
   if (key !== host)
@@ -103,13 +107,28 @@ async function findWildcardConflict(deps: HostNameDeps, key: string): Promise<st
   return publication && `${key} overlaps a publication: ${describePublishedHost(publication.at, publication.user)}`;
 }
 
-/** Returns why domains that are new under `sharing` cannot be reserved for shares. */
+/** Returns why domains that are new under `sharing` cannot be reserved for shares, or why new apps cannot be beside them. */
 export async function findSharingConflicts(deps: HostNameDeps, storedYaml: string, next: Policy): Promise<string[]> {
-  const stored = readPolicy(storedYaml);
-  const domains = new Set(next.sharing?.map(({ domain }) => domain));
-  for (const { domain } of (stored.ok && stored.policy.sharing) || []) domains.delete(domain);
-  const conflicts = await Promise.all([...domains].map((domain) => findWildcardConflict(deps, `*.${domain}`)));
-  return conflicts.flatMap((conflict) => (conflict === undefined ? [] : `sharing: ${conflict}`));
+  const domains = listShareDomains(next);
+  if (domains.length === 0) return [];
+  const read = readPolicy(storedYaml);
+  const stored = read.ok ? read.policy : undefined;
+  const added = domains.filter((domain) => !listShareDomains(stored).includes(domain));
+  const { record: addresses } = await deps.store.read(ADDRESSES_KEY, decodeAddresses);
+  const serverNames = indexServerNames({ hosts: deps.hosts }, addresses, deps.store.mirror);
+  const conflicts = [
+    ...(await Promise.all(added.map((domain) => findWildcardConflict(deps, `*.${domain}`)))),
+    ...[...serverNames].map(([host, { state }]) => (state === 'retired' ? undefined : findCookieConflict(added, host))),
+    ...[...(next.apps?.keys() ?? [])].map((host) =>
+      findCookieConflict(stored?.apps?.has(host) ? added : domains, host),
+    ),
+  ];
+  const first = conflicts.find((conflict) => conflict !== undefined);
+  return first === undefined ? [] : [`sharing: ${first}`];
+}
+
+function listShareDomains(policy: Policy | undefined): readonly string[] {
+  return [...new Set(policy?.sharing?.map(({ domain }) => domain))];
 }
 
 /** Warns about each removed app whose name a wildcard serves from now on. */
