@@ -47,12 +47,13 @@ test('a request is refused with its cause', () => {
     assert.throws(() => read(fields), { message });
 });
 
-test('the lines in a refusal are a policy that allows the request', () => {
+test('the lines in a refusal allow the request once they are added to the policy', () => {
   const [fields, owner] = [{ keyHash: 'a'.repeat(64), audience: ['bob'] }, { user: "o'neil@corp.example" }];
-  for (const yaml of ['rules: []', SHARING])
+  for (const yaml of ['rules: []', 'sharing:\n  - { allow: [everyone], domain: share.example }'])
     assert.throws(
       () => read(fields, owner, yaml),
       ({ reason, remedy }) =>
-        reason === 'share-not-allowed' && read(fields, owner, remedy.replace(/.*/, '')).host.endsWith('.share.example'),
+        reason === 'share-not-allowed' &&
+        read(fields, owner, remedy.replace(/.*/, yaml)).host.endsWith('.share.example'),
     );
 });

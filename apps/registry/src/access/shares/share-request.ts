@@ -95,8 +95,10 @@ function chooseDomain(
   }
   const missing = domain === undefined ? [] : ways.filter((way) => !listDomains([way]).includes(domain));
   const lines = [
-    'ask an administrator to add these lines to the policy:',
-    'sharing:',
+    // A second `sharing` key would make the policy invalid.
+    policy.sharing?.length
+      ? 'ask an administrator to add these lines under "sharing" in the policy:'
+      : 'ask an administrator to add these lines to the policy:\nsharing:',
     `  - allow: [${JSON.stringify(formatSubject({ kind: 'user', user }))}]`,
     `    domain: ${domain ?? policy.sharing?.[0]?.domain ?? 'share.example  # every name under it must lead to this server'}`,
     ...(ways.length === 0 ? [] : [`    ways: [${ways.join(', ')}]`]),
