@@ -157,6 +157,14 @@ test("a rule for sites: ['*'] reaches nothing on the sharing machine", async (t)
   await stop(share);
 });
 
+test('does not present the public as local requests, to which development servers offer their debuggers', async () => {
+  const share = await site.share(`${port} --public`);
+  const own = `${share.host}:${site.proxies[0]?.addresses.public.split(':')[1]}`;
+  const answer = await site.visit(share.host, '/', { origin: `https://${own}`, 'x-forwarded-host': 'localhost' });
+  assert.equal(answer, `200 ${own} https://${own} ${own} https - -`);
+  await stop(share);
+});
+
 test('is no machine, while it runs or after it is lost', async () => {
   const share = await site.share(`${port} --public`);
   assert.match(await site.visit(share.host), /^200 /);

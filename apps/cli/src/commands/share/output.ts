@@ -21,6 +21,7 @@ export function formatAddress(share: user.Share, key: string | undefined, { json
   const { url, host, port, audience, isPublic } = share;
   if (json === true) return toJsonLine({ event: 'started', url, host, port, audience, isPublic, key, link });
   const lines = [url, `  forwards to localhost:${port}, for ${describeVisitors(share, 'you')}; Ctrl-C ends the share`];
+  if (isPublic) lines.push('  your server sees this host name; a development server may need it in its allowed hosts');
   if (key !== undefined) lines.push(`  key, for the Xylem-Key header or as a bearer token: ${key}`, `  link: ${link}`);
   return toLines(lines);
 }

@@ -8,7 +8,7 @@ import { AdminService, admin } from '@xylem/wire/admin';
 import * as z from 'zod';
 import { userNameOf } from '../oracle/state.ts';
 import type { State } from '../oracle/state.ts';
-import { LOCAL_HOST, NEW_ADDRESS, SAME_ADDRESS } from '../oracle/steps.ts';
+import { LOCAL_HOST, NEW_ADDRESS, OWN_HOST, SAME_ADDRESS } from '../oracle/steps.ts';
 import type { Actions, Attempt, Checks } from '../oracle/steps.ts';
 import { ALLOWED, Refusal, awaitGreeting, refused } from './channel.ts';
 import type { Observation } from './channel.ts';
@@ -83,8 +83,9 @@ export async function visitShare(deployment: ModelDeployment, attempt: Attempt):
       authorization: `Proxy-Authorization: Bearer ${people.session(attempt.as ?? '').token}`,
     }),
   });
-  const local = `localhost:${nodes.realPort('http')}`;
-  return seen.kind === 'allowed' ? { ...seen, detail: seen.detail?.replace(local, LOCAL_HOST) } : seen;
+  if (seen.kind !== 'allowed') return seen;
+  const [local, own] = [`localhost:${nodes.realPort('http')}`, `${host}:${root.split(':')[1]}`];
+  return { ...seen, detail: seen.detail?.replace(own, OWN_HOST).replace(local, LOCAL_HOST) };
 }
 
 /** No command shows a share's site, but the audit log does after a visit. */

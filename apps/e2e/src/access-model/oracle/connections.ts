@@ -306,8 +306,9 @@ export function expectAttempt(state: State, attempt: Attempt): Expectation {
   if (isShare(path)) {
     const user = authenticate(state, attempt);
     const isSignedIn = path === 'share' && typeof user === 'object';
-    const told = isSignedIn && `${formatIdentity(state, user)} at ${LOCAL_HOST}${IN_PLAIN_HEADERS}`;
-    return { isAllowed: judgeShareVisit(state, attempt, user), detail: told || `a visitor at ${LOCAL_HOST}` };
+    const host = state.shares.get(attempt.owner ?? '')?.isPublic === true ? OWN_HOST : LOCAL_HOST;
+    const told = isSignedIn && `${formatIdentity(state, user)} at ${host}${IN_PLAIN_HEADERS}`;
+    return { isAllowed: judgeShareVisit(state, attempt, user), detail: told || `a visitor at ${host}` };
   }
   // Anyone may visit the name of the second app while it is published.
   if (attempt.isSecondApp && state.published.has('published-host')) return { isAllowed: undefined };

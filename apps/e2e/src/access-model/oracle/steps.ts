@@ -324,7 +324,7 @@ export type Fate = 'open' | 'closed' | 'unknown';
 
 /** Stands for the `Host` that an app must receive: its name, with the root proxy's port. */
 export const OWN_HOST = 'its own host';
-/** Stands for the `Host` that the server behind a share must receive: `localhost`, with its own port. */
+/** Stands for the `Host` that the server behind a share must receive, unless it is public: `localhost`, with its own port. */
 export const LOCAL_HOST = 'its local host';
 /** How the address of a share compares with that of the last share under its owner's name. */
 export const [SAME_ADDRESS, NEW_ADDRESS] = ['at the same address', 'at a new address'];

@@ -78,13 +78,15 @@ export class RunningShares {
 
 /**
  * A development server sees every request as if it were opened on its own machine. Such servers refuse an unknown
- * `Host`, and some compare `Origin` with the `X-Forwarded-` headers instead.
+ * `Host`, and some compare `Origin` with the `X-Forwarded-` headers instead. They also offer their debuggers only to
+ * `localhost`, so a public share keeps its own host name.
  */
 function toRunningShare(share: Share): RunningShare {
   const { leaf, node, port } = share;
   const hostHeader = `localhost:${port}`;
   const requestHeaders = { 'X-Forwarded-Host': hostHeader, 'X-Forwarded-Proto': 'http' };
+  const options = share.isPublic ? {} : { hostHeader, requestHeaders };
   // No other path through Xylem leads to the port, so no user can forge the plain identity headers.
-  const app = { leaf, node, port, plainIdentityHeaders: true, options: { hostHeader, requestHeaders } } as const;
+  const app = { leaf, node, port, plainIdentityHeaders: true, options } as const;
   return { ...share, app, announcedAt: now() };
 }
