@@ -44,9 +44,9 @@ test('each finding names what has failed', () => {
     [
       { routes: [{ path: '/a', upstreamProblem: 'dead' }], upstreamProblem: 'route /a: dead', failingRoute: '/a' },
       undefined,
-      'good No known problem',
       'bad /a does not answer dead',
     ],
+    [{ host: '*.a.test', certificateProblem: 'none' }, undefined, 'bad No certificate, so browsers warn none'],
     [{ rulesProblem: 'a1' }, OK, 'good Answers', 'partly Agents too old a1'],
   ]) {
     const findings = listFindings({ ...HEALTHY, ...app }, probe);

@@ -19,6 +19,8 @@ export interface Finding {
   readonly detail: string | Explanation;
 }
 
+const NO_KNOWN_PROBLEM: Finding = { mood: 'good', summary: 'No known problem', detail: '' };
+
 /** @param probe Undefined if the user has not tested the app. */
 export function listFindings(app: admin.App, probe: Probe | 'pending' | undefined): readonly Finding[] {
   const findings = [judgeUpstream(app, probe), ...app.routes.map(judgeRoute)];
@@ -28,7 +30,8 @@ export function listFindings(app: admin.App, probe: Probe | 'pending' | undefine
   if (certificateState === 'pending')
     findings.push({ mood: 'partly', summary: 'Waiting for its certificate', detail: '' });
   if (app.rulesProblem !== '') findings.push({ mood: 'partly', summary: 'Agents too old', detail: app.rulesProblem });
-  return findings;
+  const hasProblem = findings.some(({ mood }) => mood === 'bad');
+  return findings.filter((finding) => !hasProblem || finding !== NO_KNOWN_PROBLEM);
 }
 
 function judgeRoute({ path, upstreamProblem: detail }: admin.AppRoute): Finding {
@@ -48,7 +51,7 @@ function judgeUpstream(app: admin.App, probe: Probe | 'pending' | undefined): Fi
   }
   if (app.upstreamProblem !== '' && app.failingRoute === undefined)
     return { mood: 'bad', summary: 'Does not answer', detail: app.upstreamExplanation ?? app.upstreamProblem };
-  if (probe === undefined) return { mood: 'good', summary: 'No known problem', detail: '' };
+  if (probe === undefined) return NO_KNOWN_PROBLEM;
   if (probe.outcome === 'denied') return { mood: 'none', summary: 'Not checked', detail: probe.text };
   const summary = probe.outcome.startsWith('certificate-') ? "The app's own certificate is refused" : 'Does not answer';
   return { mood: 'bad', summary, detail: probe.text };
