@@ -4,7 +4,7 @@ import { formatTarget, parsePort } from '@xylem/base';
 import { BoundedMap } from '@xylem/base/bounded-map';
 import type { Target } from '@xylem/base';
 import { availableMemoryBytes } from '@xylem/connection';
-import { HttpForwarder, Http2Exchange } from '@xylem/http-proxy';
+import { HttpForwarder, Http2Exchange, headerValues } from '@xylem/http-proxy';
 import type { HttpExchange, UpstreamRoute } from '@xylem/http-proxy';
 import { isShareSite, isWildcard, listUpstreams } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
@@ -347,7 +347,11 @@ export class WebAppProxy {
     const request = {
       exchange,
       path,
-      app: selectRoute(app, path),
+      app: selectRoute(
+        app,
+        path,
+        /^(?:COPY|MOVE)$/.test(exchange.method) ? headerValues(exchange.fields, 'destination') : [],
+      ),
       publications,
       host,
       key,

@@ -10,9 +10,9 @@ const app = appSchema.parse({
   routes: { '/api/admin': 'admin.berlin:80', '/api': 'api.berlin:80', '/api-docs': 'docs.tokyo:80' },
 });
 
-function select(target) {
+function select(target, ...destinations: string[]) {
   try {
-    return selectRoute(app, target).node;
+    return selectRoute(app, target, destinations).node;
   } catch (error) {
     return error.status;
   }
@@ -25,10 +25,21 @@ for (const [expected, targets] of [
   ['docs', ['/api-docs', '/api-docs/.hidden']],
   [400, ['/api/../x', '/x/../api', '//api', '/%61pi', '/api%2Fa', '/api;v=1', '/api\\a', '/./api', '/api#a']],
   [400, ['/api//admin', '/api/%2e%2e/x', '/api/%252e%252e/x', '/api/..;/x', '/x/a%2Fb/../../api', '/api/admin/..']],
+  [400, ['//host/api', '/\\host/api/admin']],
   [400, [`/api/${'a%2Fb;c//%2e/\\'.repeat(1_000)}`]],
 ])
   for (const target of targets)
     test(`${target.slice(0, 40)} selects ${expected}`, () => assert.equal(select(target), expected));
+
+for (const [destination, expected] of [
+  ['https://shop.example/api/b', 'api'],
+  ['/api/b', 'api'],
+  ['https://shop.example/b', 502],
+  ['/api/admin/b', 502],
+  ['https://shop.example/api/%2e%2e/b', 400],
+] as const)
+  test(`a move from /api/a to ${destination} selects ${expected}`, () =>
+    assert.equal(select('/api/a', destination), expected));
 
 test('an app without routes gets every path', () => {
   const plain = appSchema.parse('front.berlin:80');

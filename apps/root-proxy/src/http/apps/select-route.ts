@@ -1,4 +1,5 @@
 /** Selects the upstream for a request to an app with routes. The path is forwarded as the client sent it. */
+import { formatTarget } from '@xylem/base';
 import { indexRoutes } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
@@ -18,6 +19,8 @@ const NORMALIZATIONS: readonly ((path: string) => string)[] = [
   (path) => decodeAscii(path, /%[0-7][0-9a-f]/gi),
   (path) => path.replaceAll('\\', '/'),
   removeParameters,
+  // `new URL(path, base)` reads the first segment after two slashes as a host.
+  (path) => path.replace(/^\/{2,}[^/]*/, ''),
   (path) => path.replaceAll(/\/{2,}/g, '/'),
   removeDotSegments,
 ];
@@ -30,8 +33,9 @@ const MAX_READ_CHARACTERS = 65_536;
  * could read the path as one that belongs to another route.
  *
  * @param target The request target in origin form.
+ * @param destinations The `Destination` headers of a WebDAV COPY or MOVE, which must belong to the same upstream.
  */
-export function selectRoute(app: WebApp, target: string): WebApp {
+export function selectRoute(app: WebApp, target: string, destinations: readonly string[] = []): WebApp {
   if (app.options?.routes === undefined) return app;
   const routes = [...indexRoutes(app)];
   // Routes are sorted by path, so the last match is the longest.
@@ -44,6 +48,13 @@ export function selectRoute(app: WebApp, target: string): WebApp {
     if ([...readings].reduce((sum, { length }) => sum + length, 0) > MAX_READ_CHARACTERS) throw ambiguousPathError();
   }
   if ([...readings].some((reading) => match(reading) !== selected)) throw ambiguousPathError();
+  const others = destinations.map((url) => selectRoute(app, url.replace(/^https?:\/\/[^/]*/i, '')));
+  // RFC 4918, 9.9.4 has this status for a destination on another server.
+  if (others.some((other) => formatTarget(other) !== formatTarget(selected)))
+    throw new HttpStatusError(
+      502,
+      'The destination belongs to another route of the app. Upload the file there instead.',
+    );
   return selected;
 }
 
