@@ -28,6 +28,8 @@ test('a request is logged once, without its query', () => {
     ['/a', ['abort', 502], ['/a 0']],
     [`/${'a'.repeat(500)}`, [200], [`/${'a'.repeat(199)} 200`]],
     ['/.xylem/enter', [200], []],
+    ['/.xylem/../.env', [200], ['/.xylem/../.env 200']],
+    ['/.xylem/enter?a', [200], ['/.xylem/enter 200']],
     ['/.xylem/enter', [403], ['/.xylem/enter 403']],
   ] as const) {
     const controller = new AbortController();

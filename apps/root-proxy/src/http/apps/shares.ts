@@ -1,13 +1,16 @@
 /** What distinguishes a share from other apps: its requests are reported to its owner, and its errors address visitors. */
+import { SHARE_LINK_PATH } from '@xylem/api';
 import { headerValues } from '@xylem/http-proxy';
 import type { HttpExchange, ResponseHead } from '@xylem/http-proxy';
 import { now } from '@xylem/proxy/clock';
 import type { tunnel as wire } from '@xylem/wire';
 import { RETRY_SOON } from './failures.ts';
+import { APP_LEAVE_PATH, APP_SIGN_IN_PATH } from './sign-in.ts';
 import type { AppFailure } from './failures.ts';
 
 /** How long a request waits for the announcement of a share that may just have started. */
 export const SHARE_WAIT_MS = 1_000;
+const SIGN_IN_TARGETS: ReadonlySet<string> = new Set([APP_SIGN_IN_PATH, APP_LEAVE_PATH, SHARE_LINK_PATH]);
 const MAX_LOGGED_CHARACTERS = 200;
 const AWAY = 'The machine that shares this address is asleep or offline. Try again when it is back.';
 const AWAY_CAUSES: ReadonlySet<string> = new Set([
@@ -55,7 +58,7 @@ export function watchRequest(
   exchange.onResponse = ({ status, headers }: Pick<ResponseHead, 'status' | 'headers'>): void => {
     exchange.onResponse = undefined;
     // The steps of a successful sign-in never reach the owner's server.
-    if (path.startsWith('/.xylem/') && status < 400) return;
+    if (SIGN_IN_TARGETS.has(exchange.target) && status < 400) return;
     const method = exchange.method.slice(0, MAX_LOGGED_CHARACTERS);
     const cause = headerValues(headers, 'xylem-outcome')[0]?.slice(0, MAX_LOGGED_CHARACTERS) ?? '';
     log({ ...describeVisitor(), method, path, status, durationMs: Math.round(now() - startedAt), cause });
