@@ -8,6 +8,10 @@ import { TokenSessions } from './token-sessions.ts';
 const DOMAIN = 'xylem.internal';
 const HOUR_MS = 3_600_000;
 
+function serve(apps: ReadonlyMap<string, object | undefined>): object {
+  return { apps, findApp: (host: string) => apps.get(host) && { key: host, host, app: apps.get(host) } };
+}
+
 test("A262: a cached session admits an expired token only from its app's cookie, in time, and of a current user", async (t) => {
   const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
   const signer = new StatementSigner({ issuer: () => authority });
@@ -65,7 +69,7 @@ test('a return to earlier groups or app settings does not find the session that 
     });
     t.after(() => sessions.close());
     const change = (toGroups, toApp) => {
-      Object.assign(authorizer, { groupsOf: () => toGroups, served: { apps: new Map([['photos.example', toApp]]) } });
+      Object.assign(authorizer, { groupsOf: () => toGroups, served: serve(new Map([['photos.example', toApp]])) });
       sessions.dropOutdated();
     };
     change([], photos);
@@ -100,7 +104,7 @@ test('an assertion is soon replaced if it lists groups that this root proxy neve
       trust: () => authority.ca,
       fetchStatement: async () => ({ statement: String((fetches += 1)), assertion, validMs: HOUR_MS / 4 }),
       refusal: () => undefined,
-      authorizer: { groupsOf: () => ['b', 'unconfirmed:no-db', 'a'], served: { apps }, findExpiry: () => endMs },
+      authorizer: { groupsOf: () => ['b', 'unconfirmed:no-db', 'a'], served: serve(apps), findExpiry: () => endMs },
     });
     await sessions.enter(token, 'photos.example');
     sessions.dropOutdated();
@@ -140,4 +144,23 @@ test("a publication that returns to its address does not find the session of the
   await eventually(() => signed.size === 3);
   publisher = 'ci';
   assert.equal(await visit('ci'), 'ci');
+});
+
+test("a user's sessions for the names of shares are limited, like those under a wildcard", async (t) => {
+  const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
+  const signer = new StatementSigner({ issuer: () => authority });
+  const sessions = new TokenSessions({
+    proxy: 'p1',
+    domain: DOMAIN,
+    trust: () => authority.ca,
+    fetchStatement: async () => ({ statement: 'signed', assertion: '', validMs: HOUR_MS }),
+    authorizer: { served: { apps: new Map([['wiki.example', {}]]) }, groupsOf: () => [] },
+    refusal: () => undefined,
+  });
+  t.after(() => sessions.close());
+  const token = signer.accessToken({ user: 'alice', domain: DOMAIN, login: 'l1' }, HOUR_MS);
+  const hosts = Array.from({ length: 300 }, (_, index) => `${index}-alice-abcdefgh.share.example`);
+  const answers = await Promise.all(hosts.map((host) => sessions.enter(token, host)));
+  assert.ok(answers.some(({ detail }) => /too many new host names/.test(detail)));
+  for (const app of ['', 'wiki.example']) assert.equal((await sessions.enter(token, app)).kind, 'entered');
 });

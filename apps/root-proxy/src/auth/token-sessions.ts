@@ -13,7 +13,7 @@ import { readClaims } from './statement-claims.ts';
 import { WildcardSessionLimit } from './wildcard-sessions.ts';
 import type { DialAuthorizer, PublishedDial } from '@xylem/proxy/auth/authorizer';
 import type { AuthenticatedUser, ReauthorizeDial, TokenAuthFailure } from '@xylem/proxy/auth/principal';
-import { UNCONFIRMED_PREFIX, findSharedAppHost, isWildcard, encodeDialledApp, findUpstream } from '@xylem/policy';
+import { UNCONFIRMED_PREFIX, findSharedAppHost, encodeDialledApp, findUpstream } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
 
 export interface TokenSessionsDeps extends VerifierOptions {
@@ -123,7 +123,8 @@ export class TokenSessions {
       return { ...refused('token', revoked), reason };
     }
     const cacheKey = this.#formatKey(app, token, user, cookieOf);
-    if (isWildcard(appKey) && !this.#wildcardLimit.admit(user, cacheKey))
+    const isChosenByUser = app !== '' && !this.#deps.authorizer.served.apps.has(app);
+    if (isChosenByUser && !this.#wildcardLimit.admit(user, cacheKey))
       return refused('unavailable', 'you have opened too many new host names in a short time; try again soon');
     try {
       const cached = await this.#statements.obtain(cacheKey, SESSION_IDLE_MS);

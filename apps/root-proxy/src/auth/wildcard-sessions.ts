@@ -7,8 +7,8 @@ const NEW_SESSIONS = { perSecond: 2, burst: 200 } as const;
 const MAX_USERS = 10_000;
 
 /**
- * Limits each user's sessions for the names of wildcard apps. The user chooses these names, and each needs a session of
- * its own, while a registry issues only so many sessions to a root proxy.
+ * Limits each user's sessions for the names of wildcard apps and shares. The user chooses these names, and each needs a
+ * session of its own, while a registry issues only so many sessions to a root proxy.
  */
 export class WildcardSessionLimit {
   /** The keys of each user's sessions, the least recently used first. */
