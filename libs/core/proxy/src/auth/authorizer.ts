@@ -227,7 +227,7 @@ export class DialAuthorizer {
     const outside = dial.delegation && findScopeDenial(dial.delegation, dial);
     if (outside !== undefined) return outside;
     const question = this.#questionOf(dial);
-    const denial = this.#decide(dial, question) ?? this.#decideApp(question);
+    const denial = this.#decide(dial, question) ?? this.#decideApp(question) ?? this.#decideHost(dial, question);
     const suspension = denial && this.suspension(dial.user);
     if (suspension !== undefined) return { reason: 'other', detail: suspension };
     if (denial === undefined || question.isDatabase !== undefined || !this.#hasDatabaseRules) return denial;
@@ -245,6 +245,14 @@ export class DialAuthorizer {
     const app = this.served.apps.get(question.app ?? '');
     if (app?.options?.routes === undefined || formatTarget(app) === formatTarget(question)) return undefined;
     return this.refusal({ ...app, user: question.user, app: question.app });
+  }
+
+  /** A connection that was opened under a wildcard also needs the exact app that has since taken its host name. */
+  #decideHost({ appHost, user }: DialAccessRequest, question: PolicyQuery): Denial | undefined {
+    if (appHost === undefined) return undefined;
+    const found = this.served.findApp(appHost);
+    if (found === undefined) return { reason: 'other', detail: `${appHost} is no longer served` };
+    return found.key === question.app ? undefined : this.refusal({ ...found.app, user, app: found.key });
   }
 
   #decide(dial: DialAccessRequest, question: PolicyQuery): Denial | undefined {

@@ -13,6 +13,8 @@ export interface DialAccessRequest extends Target {
   readonly userRequest?: Pick<carry.UserRequest, 'who' | 'wantsHostKey' | 'app'> | undefined;
   /** The app that a question without a `userRequest` is about. */
   readonly app?: string | undefined;
+  /** The visitor's host name, if the app is a wildcard. */
+  readonly appHost?: string | undefined;
   readonly resume?: object | undefined;
   /** Whether `node` names a listed node rather than a host in a network. Undefined if the agent has not reported it. */
   readonly isListedNode?: boolean | undefined;
