@@ -7,7 +7,6 @@ import type { StreamPeer } from '@xylem/connection';
 import type { TransportSelector } from '@xylem/net';
 import { isRootRevocationName } from '@xylem/pki';
 import type { RevocationRecord } from '@xylem/pki';
-import { isShareSite } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { DialRouter } from './routing/router.ts';
 import type { MtlsAcceptor } from './listener/mtls-acceptor.ts';
@@ -179,8 +178,6 @@ export class RegistryUpdateHandler implements SessionHost {
     if (isRootNews) tunnelServer.leafPolicies.renewAll(EVERY_LEAF);
     else if (isPolicyNew) tunnelServer.leafPolicies.renewAll(this.#leafPolicyChanges.findAffected());
     if (isPolicyNew) {
-      // The comparison of leaf policies does not know the groups that shares admit.
-      tunnelServer.leafPolicies.renewAll(isShareSite);
       sessions.dropOutdated();
       this.#awaitExpiry(authorizer.findNextExpiry(nowMs));
       published.update(authorizer.served.published);

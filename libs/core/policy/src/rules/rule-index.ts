@@ -107,6 +107,7 @@ function append<Value>(lists: Map<string, Value[]>, key: string, value: Value): 
  * nothing, so they are left out. Rules with labels are resolved, so agents of every format can enforce them.
  */
 export function slicePolicyForLeaf(policy: Policy, leaf: string): Policy {
+  if (isShareSite(leaf)) return slicePolicyForShare(policy, leaf);
   const rules = findLeafRules(policy, leaf)
     .filter((rule) => rule.requestable === undefined)
     .map((rule) => (rule.apps ? { ...rule, apps: rule.apps.filter((app) => app.leaf === leaf) } : rule))
@@ -115,9 +116,20 @@ export function slicePolicyForLeaf(policy: Policy, leaf: string): Policy {
   for (const rule of rules) for (const subject of rule.subjects) if (subject.kind === 'group') named.add(subject.group);
   const groups = new Map([...policy.groups].filter(([group]) => named.has(group)));
   const { cutOpenConnections, recordingRecipients } = policy;
-  const slice = { groups, admins: [], rules, cutOpenConnections, ...(recordingRecipients && { recordingRecipients }) };
-  const share = policy.shares?.get(leaf);
-  return share ? { ...slice, rules: selectRestrictions(rules), shares: new Map([[leaf, share]]) } : slice;
+  return { groups, admins: [], rules, cutOpenConnections, ...(recordingRecipients && { recordingRecipients }) };
+}
+
+/**
+ * A share's agent belongs to an ordinary user, who may name any group and must learn neither its members nor the rules.
+ * Root proxies alone therefore check groups and restricting rules.
+ */
+function slicePolicyForShare({ shares, cutOpenConnections }: Policy, leaf: string): Policy {
+  const [slice, share] = [{ groups: new Map(), admins: [], rules: [], cutOpenConnections }, shares?.get(leaf)];
+  if (share === undefined) return slice;
+  const audience = share.audience.some(({ kind }) => kind === 'group')
+    ? [{ kind: 'everyone' } as const]
+    : share.audience;
+  return { ...slice, shares: new Map([[leaf, { ...share, audience }]]) };
 }
 
 /**

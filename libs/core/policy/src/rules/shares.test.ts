@@ -29,11 +29,17 @@ function withShare(rules: string, fields: object = {}): Policy {
 
 const restrict = (effect: string): string => `${ALL}, { name: no, ${effect}: [bob], sites: ['*'], nodes: ['*:3000'] }`;
 
-for (const [name, rules, query, isAllowed] of [
+for (const [name, rules, query, isAllowed, isLeftToRootProxy = false] of [
   ['the owner opens a share', '', { user: 'alice' }, true],
   ['the audience opens a share', '', { user: 'bob' }, true],
-  ['a rule for all sites does not open a share', ALL, { user: 'carol' }, false],
-  ["a rule that names the share's site does not open it", ALL.replace("'*'", TARGET.leaf), { user: 'carol' }, false],
+  ['a rule for all sites does not open a share', ALL, { user: 'carol' }, false, true],
+  [
+    "a rule that names the share's site does not open it",
+    ALL.replace("'*'", TARGET.leaf),
+    { user: 'carol' },
+    false,
+    true,
+  ],
   ["not even the owner dials a share's port directly", ALL, { user: 'alice', app: undefined }, false],
   ['a share opens no other port', ALL, { user: 'alice', port: 22 }, false],
   ['a share opens no other node', ALL, { user: 'alice', node: 'web' }, false],
@@ -45,17 +51,29 @@ for (const [name, rules, query, isAllowed] of [
     { user: 'alice', leaf: 'xylem-share-22222222222222222222222222222222' },
     false,
   ],
-  ['a deny rule closes a share', restrict('deny'), { user: 'bob' }, false],
-  ['a record rule closes a share', restrict('record'), { user: 'bob' }, false],
-  ['a seal rule closes a share', restrict('seal'), { user: 'bob' }, false],
+  ['a deny rule closes a share', restrict('deny'), { user: 'bob' }, false, true],
+  ['a record rule closes a share', restrict('record'), { user: 'bob' }, false, true],
+  ['a seal rule closes a share', restrict('seal'), { user: 'bob' }, false, true],
   ['a deny rule for another user does not close a share', restrict('deny'), { user: 'alice' }, true],
 ] as const)
-  test(`${name}, in the whole policy and in the leaf policy`, () => {
+  test(name, () => {
     const policy = withShare(rules);
     const request = { ...QUERY, ...query, aliases: [], isRecorded: false, isSealed: false };
     const sliced = decodeDistributedPolicy(encodeDistributedPolicy(slicePolicyForLeaf(policy, request.leaf)));
-    for (const each of [policy, sliced]) assert.equal(evaluateGrant(each, request, 0).kind === 'grant', isAllowed);
+    assert.equal(evaluateGrant(policy, request, 0).kind === 'grant', isAllowed);
+    assert.equal(evaluateGrant(sliced, request, 0).kind === 'grant', isAllowed || isLeftToRootProxy);
   });
+
+test("a share's leaf policy tells its owner nothing about groups and rules", () => {
+  const policy = withShare("{ name: secret, deny: [group:dev, mallory], sites: ['*'], nodes: ['vault'] }");
+  assert.doesNotMatch(encodeDistributedPolicy(slicePolicyForLeaf(policy, TARGET.leaf)), /bob|secret|mallory|vault/);
+});
+
+test("a share's agent admits only the named users, unless the share names a group", () => {
+  const sliced = slicePolicyForLeaf(withShare(ALL, { audience: ['user:bob'] }), TARGET.leaf);
+  const admitted = ['alice', 'bob', 'carol'].filter((user) => evaluatePolicy(sliced, { ...QUERY, user }).allowed);
+  assert.deepEqual(admitted, ['alice', 'bob']);
+});
 
 test('a leaf policy that an older registry signed for the site of a share allows nothing', () => {
   const { rules, ...rest } = parse(`rules: [${ALL}]`);
