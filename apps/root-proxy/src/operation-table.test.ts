@@ -18,7 +18,14 @@ const CALLERS: readonly Identity[] = [
   { kind: 'user', user: 'ada' },
 ];
 const METHODS = OPERATIONS.filter((each) => each.kind === 'method');
-const KIND_OF_ROLE = { agent: 'agent', 'root-proxy': 'proxy', user: 'user', auditor: 'user', admin: 'user' };
+const KIND_OF_ROLE = {
+  agent: 'agent',
+  'agent-or-share': 'agent',
+  'root-proxy': 'proxy',
+  user: 'user',
+  auditor: 'user',
+  admin: 'user',
+};
 
 const refusals: DeniedRequest[] = [];
 const GUARD = {
