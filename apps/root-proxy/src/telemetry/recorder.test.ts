@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AuditEntry } from '@xylem/audit';
 import { startTelemetry } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
 import { carry } from '@xylem/wire';
 import { ProxyRecorder } from './recorder.ts';
 
@@ -14,6 +15,7 @@ interface Opened {
   readonly written: readonly AuditEntry[];
   /** The lines written to the log. */
   readonly lines: readonly string[];
+  readonly metrics: Telemetry['metrics'];
 }
 
 async function opened(): Promise<Opened> {
@@ -28,7 +30,8 @@ async function opened(): Promise<Opened> {
   };
   const logDestination = { write: (line: string) => void lines.push(line) };
   const options = { service: 'root-proxy', instance: 'p1', version: 'test', logLevel: 'warn', logDestination } as const;
-  return { recorder: new ProxyRecorder(await startTelemetry(options), audit), written, lines };
+  const telemetry = await startTelemetry(options);
+  return { recorder: new ProxyRecorder(telemetry, audit), written, lines, metrics: telemetry.metrics };
 }
 
 test('A52: dials rejected by quotas are counted in metrics but do not flood the audit log', async () => {
@@ -39,6 +42,13 @@ test('A52: dials rejected by quotas are counted in metrics but do not flood the 
     written.map(({ kind }) => kind),
     ['dial.denied'],
   );
+});
+
+test('a failed dial to a share does not count towards the alert for failing dials', async () => {
+  const { recorder, metrics } = await opened();
+  for (const leaf of ['berlin', `xylem-share-${'1'.repeat(32)}`])
+    recorder.dialAnswered({ ...ORDER, leaf }, 'c', 'timed-out', '', { kind: 'none' }, 0);
+  assert.match(metrics.render(), /^xylem_dials_total\{outcome="timed-out"\} 1$/m);
 });
 
 test('the dials of a publication are marked as those of visitors, also when a peer forwards them', async () => {

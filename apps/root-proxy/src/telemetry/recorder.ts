@@ -193,11 +193,12 @@ export class ProxyRecorder {
     way: RouteSummary,
     durationMs: number,
   ): void {
-    if (order.hops === 0) this.#counters.dials.add(outcome);
-    if (order.hops === 0 && outcome === 'connected') this.#counters.dialSeconds.record({ outcome }, durationMs / 1_000);
+    // A share's machine may sleep at any time, which must not raise an alert.
+    const isCounted = order.hops === 0 && !isShareSite(order.leaf);
+    if (isCounted) this.#counters.dials.add(outcome);
+    if (isCounted && outcome === 'connected') this.#counters.dialSeconds.record({ outcome }, durationMs / 1_000);
     if (outcome === 'connected') this.onConnected?.(order.leaf);
-    if (outcome === 'overloaded' && order.hops === 0 && !isShareSite(order.leaf))
-      this.overloads.record(order.leaf, detail);
+    if (isCounted && outcome === 'overloaded') this.overloads.record(order.leaf, detail);
     if (way.kind === 'peer') this.#counters.peerForwards.add(outcome);
     const fields = {
       ...dialFields(order),

@@ -41,7 +41,7 @@ export const METRIC = {
   dials: metric(
     'counter',
     'xylem.dials',
-    'Total user dials by outcome, counted at the root proxy that the user connected to and at the agent.',
+    'Total user dials by outcome, except those to shares, counted at the root proxy that the user connected to and at the agent.',
     ['outcome'],
   ),
   dialSeconds: metric(
