@@ -9,6 +9,7 @@ import type { MessageStream } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
 import { parseIdentity } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
+import { isShareSite } from '@xylem/policy';
 import { carry, TunnelService } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import { PROTOCOL_VERSIONS } from '../version.ts';
@@ -81,6 +82,8 @@ const BUSY =
  * queued and would reject an earlier retry.
  */
 const BUSY_RETRY_MS = 6_000;
+/** A root proxy of 0.8 denies and audits each of a share's attempts. The dial planner lengthens this delay each time. */
+const SHARE_DENIED_RETRY_MS = 1_000;
 /** Accepted range for the ping interval and liveness timeout in a welcome. */
 const PING_LIMITS_MS = { min: 10, max: 600_000 } as const;
 
@@ -143,10 +146,12 @@ async function handshake(
   const first = await messages.next();
   if (first.done === true) {
     const end = await stream.closed;
-    if (end.kind === 'failed' && end.code === PERMISSION_DENIED) denied();
+    const isDenied = end.kind === 'failed' && end.code === PERMISSION_DENIED;
+    if (isDenied) denied();
     return failed(
       'lost',
       end.kind === 'ended' ? 'the root proxy closed the stream before sending its welcome message' : end.detail,
+      isDenied && isShareSite(hello.leaf) ? SHARE_DENIED_RETRY_MS : 0,
     );
   }
   const { kind } = first.value;
