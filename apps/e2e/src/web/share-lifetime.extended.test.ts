@@ -65,6 +65,14 @@ describe('xylem share', { concurrency: true }, () => {
       });
     }
 
+    test('ends when the reader of its output has gone', async () => {
+      const share = await site.share(`${port} --public`);
+      share.child.stdout.destroy();
+      await site.visit(share.host);
+      assert.equal(await share.ended, 0, share.output);
+      assert.equal(await isListed(site, share), false);
+    });
+
     test('reaches a server that listens only on ::1, over a WebSocket transport, and prints JSON', async (t) => {
       const only6 = createServer((_request, response) => response.end('six'));
       await once(only6.listen(0, '::1'), 'listening');
@@ -82,6 +90,14 @@ describe('xylem share', { concurrency: true }, () => {
       await assertEnds(first, 1, /replaced by a later run/);
       assert.equal(await site.visit(first.host, '/', { 'xylem-key': second.key }), '200 up');
       assert.match(await site.visit(first.host, '/', { 'xylem-key': first.key }), /^401 /);
+    });
+
+    test('tells the runs that lose a race for one name that they were replaced', async () => {
+      // A run that ends before it has printed its address rejects with its output.
+      const runs = await Promise.allSettled([1, 2, 3].map(() => site.share(`${port} --name race`)));
+      const listOutputs = () => runs.map(({ value, reason }) => value?.output ?? reason.actual);
+      const countReplaced = () => listOutputs().filter((output) => /replaced by a later run/.test(output)).length;
+      await eventually(() => countReplaced() === 2, { ...PROMPTLY, describe: () => listOutputs().join('') });
     });
 
     for (const [user, end, cause] of [

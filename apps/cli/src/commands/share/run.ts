@@ -1,4 +1,4 @@
-/** Runs a share in the foreground, until a signal or the server ends it. */
+/** Runs a share in the foreground, until a signal, a closed output or the server ends it. */
 import { hashPublicationKey } from '@xylem/api';
 import { escapeUnprintable } from '@xylem/base';
 import { isListening } from '@xylem/leaf-agent/share';
@@ -7,6 +7,7 @@ import { warnBeforeLoginExpiry } from '@xylem/client/access/login-expiry';
 import { loadClientConfig, loadTransportSettings } from '@xylem/client/profiles/config';
 import type { ConnectionFlags } from '@xylem/client/profiles/config';
 import { nameProfileInRemedies } from '@xylem/client/profiles/profiles';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import { withProgress } from '@xylem/client/terminal/progress';
 import { ignoreHangup, nextSignal } from '@xylem/client/terminal/signals';
@@ -60,10 +61,16 @@ export async function runShare(
   };
   // A closing terminal may send SIGHUP several times, and the repeats must not interrupt the end of the share.
   ignoreHangup();
-  const signal = await Promise.race([nextSignal(), serve()]).finally(() => {
+  const outputError = new Promise<NodeJS.ErrnoException>((resolve) => process.stdout.on('error', resolve));
+  const cause = await Promise.race([nextSignal(), outputError, serve()]).finally(() => {
     isShown = false;
     return session.end();
   });
-  process.removeAllListeners(signal);
-  exitWithSignal(signal);
+  if (cause instanceof Error) {
+    // The reader closed the pipe, as `head` does. That is not an error.
+    if (cause.code === 'EPIPE') process.exit();
+    throw new CommandError(STATUS.failed, `cannot write to standard output: ${cause.message}`);
+  }
+  process.removeAllListeners(cause);
+  exitWithSignal(cause);
 }

@@ -92,6 +92,8 @@ export class ShareSession {
     const agent = (this.#agent = this.#createAgent(started));
     agent.start();
     if (!(await this.#waitUntil(() => this.#state !== 'offline', this.#options.config.timeoutMs))) {
+      // This rejects with the cause if the share has already ended, as when two runs of one name start together.
+      if (!this.#isEnded) await this.#tryRenewal();
       const cause = escapeUnprintable(agent.lastProblem ?? 'timed out');
       const remedy = 'root proxies older than 0.9 serve no shares; otherwise try: xylem doctor';
       throw new CommandError(STATUS.unavailable, `no root proxy serves the share (${cause}); ${remedy}`);
