@@ -11,7 +11,7 @@ import { UserService, selectPage } from '@xylem/wire/admin';
 import type { user as wire } from '@xylem/wire/admin';
 import { ADMIN_PREFIX } from '../../certificates/ca/own-identity.ts';
 import { Collection } from '../../store/collection.ts';
-import { SHARES_PREFIX, decodeShareRecord } from '../../store/records/share-record.ts';
+import { LAPSED, SHARES_PREFIX, decodeShareRecord } from '../../store/records/share-record.ts';
 import type { ShareRecord } from '../../store/records/share-record.ts';
 import { rolledBackError } from '../../store/rollback-hold.ts';
 import { commitAudited, planWrite, retryOnConflict } from '../../store/transaction.ts';
@@ -27,6 +27,7 @@ const LEASE_MS = 90_000;
 /** How long a run that was ended from elsewhere is remembered, because its machine may be asleep. */
 const ENDED_MS = 7 * 86_400_000;
 const MAX_SHARES_PER_USER = 10;
+const REPLACED = 'was replaced by a later run with the same name';
 
 export const SHARE_OPERATIONS: readonly Operation<AccessServices>[] = [
   operation(UserService.startShare, {
@@ -103,7 +104,7 @@ async function issueCertificate(
   return { certificate: issued.cert, trust: issued.ca };
 }
 
-/** Creates or renews the record. Resolves with undefined on a write conflict. */
+/** Creates or renews the record. Resolves with undefined on a write conflict, and after ending an earlier run. */
 async function storeShare(
   wanted: WantedShare,
   isRepeat: boolean,
@@ -112,9 +113,15 @@ async function storeShare(
 ): Promise<ShareRecord | undefined> {
   const [records, { user, host }, nowMs] = [openRecords(context), wanted, Date.now()];
   const read = await records.read(`${user}/${host}`);
-  const own = read.record?.run === wanted.run ? read.record : undefined;
-  if (read.record !== undefined && (own !== undefined || isRepeat)) assertStillRunning(read.record, wanted, context);
+  const stored = read.record?.ended === LAPSED ? undefined : read.record;
+  const own = stored?.run === wanted.run ? stored : undefined;
+  if (stored !== undefined && (own !== undefined || isRepeat)) assertStillRunning(stored, wanted, context);
   if (own === undefined) await assertRoomFor(wanted, context);
+  if (own === undefined && stored !== undefined && stored.ended === undefined) {
+    const replaced = toAuditEntry('share.ended', stored, context, { cause: REPLACED });
+    await commitAudited(context, planWrite(read, { ...stored, ended: REPLACED }), replaced);
+    return undefined;
+  }
   const record = { ...wanted, startedAtMs: own?.startedAtMs ?? nowMs, renewedAtMs: nowMs, loginAtMs };
   const plan = planWrite(read, record, Math.min(LEASE_MS, notAfterMs - nowMs));
   const entry = own
@@ -134,7 +141,7 @@ async function storeShare(
 function assertStillRunning(stored: ShareRecord, wanted: WantedShare, { shares }: Context): void {
   const ended = (cause: string): RegistryRequestError =>
     new RegistryRequestError('denied', `the share ${stored.host} ${cause}`, '', { reason: 'share-ended' });
-  if (stored.run !== wanted.run) throw ended('was replaced by a later run with the same name');
+  if (stored.run !== wanted.run) throw ended(REPLACED);
   const ending = stored.ended ?? shares.findEnding(stored);
   if (ending !== undefined) throw ended(ending);
   if (stored.target.leaf !== wanted.target.leaf)

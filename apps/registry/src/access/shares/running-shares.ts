@@ -7,7 +7,7 @@ import { findLapseMs } from '../../accounts/sso/sign-on-lapse.ts';
 import type { CallerChecker } from '../../accounts/users/callers.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { planWrite } from '../../store/transaction.ts';
-import { SHARES_PREFIX, decodeShareRecord } from '../../store/records/share-record.ts';
+import { LAPSED, SHARES_PREFIX, decodeShareRecord } from '../../store/records/share-record.ts';
 import type { ShareRecord } from '../../store/records/share-record.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 
@@ -22,6 +22,8 @@ export interface RunningSharesDeps {
 /** Minimum interval between refreshes, so that a burst of shares causes few messages to root proxies. */
 const REFRESH_INTERVAL_MS = 100;
 const PROPAGATION_TIMEOUT_MS = 2_000;
+/** How long the record of a lapsed share is kept, so that slower registries do not audit the lapse again. */
+const LAPSED_MS = 600_000;
 
 /**
  * The shares that root proxies may serve: those that have not ended, whose login is valid, and that the policy still
@@ -95,6 +97,9 @@ export class RunningShares {
     // A policy that lags behind the records would end a share that a newer policy allows.
     if (stored.length > 0) activePolicy.flush();
     this.#isStale = false;
+    const storedHosts = new Set(stored.map((record) => record?.host));
+    for (const record of this.records)
+      if (!storedHosts.has(record.host) && !activePolicy.isHeld) void this.#end(record, LAPSED);
     this.records = (activePolicy.isHeld ? [] : stored).flatMap((record) => {
       if (record === undefined || record.ended !== undefined) return [];
       const ending = this.findEnding(record);
@@ -117,15 +122,18 @@ export class RunningShares {
   }
 
   /** Records why a share has ended. Of several registries, only the one whose write succeeds audits it. */
-  async #end({ user, host, run }: ShareRecord, cause: string): Promise<void> {
+  async #end(record: ShareRecord, cause: string): Promise<void> {
+    const { user, host, run } = record;
     const { store, audit, registry } = this.#deps;
     const key = `${SHARES_PREFIX}${user}/${host}`;
     if (this.#ending.has(key)) return;
     this.#ending.add(key);
     try {
       const read = await store.read(key, decodeShareRecord);
-      if (read.record?.run !== run || read.record.ended !== undefined) return;
-      if (!(await store.commit(planWrite(read, { ...read.record, ended: cause })))) return;
+      const hasLapsed = cause === LAPSED;
+      if (read.record?.run !== (hasLapsed ? undefined : run) || read.record?.ended !== undefined) return;
+      const ended = { ...record, ...read.record, ended: cause };
+      if (!(await store.commit(planWrite(read, ended, hasLapsed ? LAPSED_MS : undefined)))) return;
       const details = { user, cause };
       audit.record({ kind: 'share.ended', actor: `registry/${registry}`, subject: host, outcome: 'done', details });
     } catch {

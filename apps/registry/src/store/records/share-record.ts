@@ -5,6 +5,9 @@ import { jsonDecoder } from '../collection.ts';
 /** Followed by the owner's name, a slash and the host name. */
 export const SHARES_PREFIX = `${AUTHORITY_PREFIX}shares/`;
 
+/** The `ended` of a share whose lease has expired. Unlike any other, it lets the same run create the share again. */
+export const LAPSED = 'lapsed because it was not renewed';
+
 const shareRecord = z.object({
   host: z.string(),
   /** The site's name is a hash of the run and of everything that decides access, so none of that can change. */
