@@ -201,8 +201,14 @@ export class ShareSession {
       if (generation === Infinity) this.#certifiedBy = undefined;
     };
     const agent: ShareAgent = new ShareAgent({
-      ...{ names, host: share.host, port: wanted.port, onRequests },
-      ...{ root, domain: config.domain, proxy: proxyTo(root), transport: this.#transport },
+      names,
+      host: share.host,
+      port: wanted.port,
+      onRequests,
+      root,
+      domain: config.domain,
+      proxy: proxyTo(root),
+      transport: this.#transport,
       directory: join(config.identityDir, 'share-agent'),
       tls: { ...tls, trustChanged },
       onChange: () => {

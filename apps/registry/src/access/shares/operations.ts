@@ -173,7 +173,8 @@ async function endShare(
     const read = await openRecords(context).read(`${owner}/${host}`);
     const record = read.record?.ended === undefined ? read.record : undefined;
     if (runId !== '' && record?.run !== hashRunId(runId)) return true;
-    if (record === undefined) throw notFoundError('invalid', `you can end no running share at ${quoteAscii(host)}`);
+    if (record === undefined)
+      throw notFoundError('invalid', `no share that you may end is running at ${quoteAscii(host)}`);
     const plan = planWrite(
       read,
       { ...record, ended: `was ended by ${callerName}` },

@@ -1,6 +1,13 @@
 import type { AuditLog } from '@xylem/audit';
 import { withDeadline } from '@xylem/net';
-import { decodeShares, findShareDomain, listShareWays, listSharingDomains, toShareKeyLocation } from '@xylem/policy';
+import {
+  decodeShares,
+  encodeShare,
+  findShareDomain,
+  listShareWays,
+  listSharingDomains,
+  toShareKeyLocation,
+} from '@xylem/policy';
 import type { Share } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import { findLapseMs } from '../../accounts/sso/sign-on-lapse.ts';
@@ -54,7 +61,7 @@ export class RunningShares {
     return this.bySite.values().find((share) => share.host === host);
   }
 
-  /** Returns on whose behalf root proxies dial for a share's key or for the public. */
+  /** Returns the share whose key or public entry is at this location. Root proxies dial it on behalf of its owner. */
   findOpened(at: string): (Share & Pick<ShareRecord, 'loginAtMs'>) | undefined {
     const record = this.records.find((each) => toShareKeyLocation(each) === at);
     const share = record && this.bySite.get(record.target.leaf);
@@ -109,9 +116,7 @@ export class RunningShares {
     if (this.records.length === this.bySite.size && this.records.every(({ target }) => this.bySite.has(target.leaf)))
       return false;
     this.bySite = decodeShares(this.records);
-    this.encoded = this.records.map(({ host, target, user, audience, keyHash, isPublic }) => ({
-      ...{ host, target, user, audience, keyHash, isPublic },
-    }));
+    this.encoded = [...this.bySite.values()].map(encodeShare);
     for (const listener of [...this.#listeners]) listener();
     return true;
   }
