@@ -13,6 +13,8 @@ test('a share conflicts with the hosts of its registrable domain', () => {
     ['share.example.co.uk', 'wiki.example.co.uk', true],
     ['example-share.co.uk', 'wiki.example.co.uk', false],
     ['share-example.com', 'wiki.example.com', false],
+    ['shares.duckdns.org', 'home.duckdns.org', false],
+    ['share.home.duckdns.org', 'home.duckdns.org', true],
     ['share.localhost', 'localhost', false],
     ['share.example', '192.0.2.1', false],
   ] as const)
