@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { generatePublicationKey, PUBLICATION_KEY_PREFIX } from '@xylem/api';
-import { makePrivateDirectory, readSecret, writeKeyFile } from '@xylem/pki';
+import { makePrivateDirectory, readIdentityMetadata, readSecret, writeKeyFile } from '@xylem/pki';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 
 export interface ShareKey {
@@ -14,7 +14,9 @@ export interface ShareKey {
 const KEY_SYNTAX = new RegExp(`^${PUBLICATION_KEY_PREFIX}[0-9a-f]{64}$`);
 
 export async function openShareKey(directory: string, name: string, isReplaced: boolean): Promise<ShareKey> {
-  const file = join(directory, 'share-keys', name);
+  // Another user may log in to the same profile, and must not admit the guests of this one.
+  const owner = encodeURIComponent(readIdentityMetadata(directory)?.identity ?? '');
+  const file = join(directory, 'share-keys', owner, name);
   if (isReplaced || !existsSync(file)) {
     const secret = generatePublicationKey();
     const save = (): void => {

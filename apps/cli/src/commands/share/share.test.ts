@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdtempDisposableSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempDisposableSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -70,6 +70,7 @@ test("a refusal keeps the policy's lines, and no other control character", () =>
 });
 
 for (const [line, message] of [
+  ['share rm 3000', /run: xylem share ls/],
   ['share 0', /invalid port "0"/],
   ['share 70000', /invalid port "70000"/],
   ['share 53/udp', /invalid port "53\/udp"/],
@@ -99,4 +100,22 @@ test('each name keeps a private key of its own until a replacement is saved, als
   assert.equal(await read('hooks', moved), second.secret);
   writeFileSync(file, 'guessable');
   await assert.rejects(read('hooks'), /replace it with --new-key/);
+});
+
+test('another user of the same profile gets another key', async () => {
+  using directory = mkdtempDisposableSync(join(tmpdir(), 'xylem-share-'));
+  const version = 'v1-00000000';
+  mkdirSync(join(directory.path, version));
+  writeFileSync(join(directory.path, 'current'), version);
+  const readAs = async (user) => {
+    const times = { generation: 1, issuedAtMs: 0, notAfterMs: 0, trustGeneration: 0 };
+    const facts = { identity: `user/${user}`, domain: 'test', enrol: [{ host: 'localhost', port: 1 }], ...times };
+    writeFileSync(join(directory.path, version, 'identity.json'), JSON.stringify(facts));
+    const key = await openShareKey(directory.path, 'hooks', false);
+    key.save();
+    return key.secret;
+  };
+  const first = await readAs('alice');
+  assert.notEqual(await readAs('bob'), first);
+  assert.equal(await readAs('alice'), first);
 });

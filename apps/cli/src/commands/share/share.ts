@@ -38,6 +38,13 @@ function readShareName(text: string): string {
   throw new CommandError(STATUS.usage, `invalid --name "${escapeUnprintable(text)}"; ${remedy}`);
 }
 
+function readShareHost(text: string): string {
+  const host = foldCase(text).replace(/^https:\/\/|[:/].*/g, '');
+  if (host.includes('.')) return host;
+  const remedy = 'to list the addresses, run: xylem share ls';
+  throw new CommandError(STATUS.usage, `"${escapeUnprintable(text)}" is not the address of a share; ${remedy}`);
+}
+
 async function listShares({ channel, deadlineMs }: Registry, { json }: JsonFlag): Promise<string> {
   const { UserService } = await import('@xylem/wire/admin');
   const { shares } = await channel.unary(UserService.listShares, { pageSize: 0, pageToken: '' }, deadlineMs);
@@ -50,9 +57,8 @@ async function listShares({ channel, deadlineMs }: Registry, { json }: JsonFlag)
   return formatTable([['ADDRESS', 'BY', 'PORT', 'FOR', 'SINCE'], ...shares.map(toRow)]);
 }
 
-async function endShare({ channel, deadlineMs }: Registry, address: string): Promise<string> {
+async function endShare({ channel, deadlineMs }: Registry, host: string): Promise<string> {
   const { UserService } = await import('@xylem/wire/admin');
-  const host = foldCase(address).replace(/^https:\/\/|[:/].*/g, '');
   await channel.unary(UserService.endShare, { host, runId: '' }, deadlineMs);
   return `ended the share ${escapeUnprintable(host)}\n`;
 }
@@ -80,7 +86,8 @@ export function addShareCommand(program: Command, terminal: Terminal): void {
     .action((flags: JsonFlag, self: Command) => printFromRegistry(terminal, self, (each) => listShares(each, flags)));
   withAdminOptions(group.command('rm <host>'))
     .description('end a share and close its connections; administrators may end those of all users')
-    .action((host: string, _: unknown, self: Command) =>
-      printFromRegistry(terminal, self, (registry) => endShare(registry, host)),
-    );
+    .action((text: string, _: unknown, self: Command) => {
+      const host = readShareHost(text);
+      return printFromRegistry(terminal, self, (registry) => endShare(registry, host));
+    });
 }
