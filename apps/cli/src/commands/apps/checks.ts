@@ -159,7 +159,7 @@ async function checkUpstream(app: admin.App, login: ClientConfig | undefined): P
   if (login === undefined)
     return warn(
       upstreamProblem ||
-        `${upstream} was not tried, because the local administrator cannot open apps; to test it, open ${app.url} or Apps in the web UI`,
+        `${upstream} was not tried, because the local administrator cannot open apps; to test it, open ${app.url.replace(app.host, host)} or Apps in the web UI`,
     );
   const {
     root: [address = ''],

@@ -1,4 +1,4 @@
-import { BUSY_RETRY_MS, OUTDATED_SERVER_REMEDY } from '@xylem/base';
+import { BUSY_RETRY_MS } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
 import { clientTransport, ConnectError } from '@xylem/net';
@@ -97,7 +97,7 @@ export function toAdminError(error: unknown, route: RouteKind): unknown {
       return fromGrpcError(
         'the registry',
         error,
-        `unless the address belongs to a root proxy or the registry uses an external CA (tls.*), ${OUTDATED_SERVER_REMEDY}`,
+        'unless the address belongs to a root proxy or the registry uses an external CA (tls.*), the registry is older than this command; upgrade the server first',
       );
     case PERMISSION_DENIED:
       return fromGrpcError('the registry', error, denialRemedy(error, route));
