@@ -32,3 +32,11 @@ test('limits the number of tunnels per agent, and frees a slot when a tunnel clo
   quotas.left('berlin', 'a1');
   assert.equal(quotas.enter('berlin', 'a1', 0), undefined);
 });
+
+test("all of a user's shares have one rate limit, although each run has a new site", () => {
+  const quotas = new AttachQuotas();
+  const refusals = Array.from({ length: 500 }, (_, run) => quotas.enter(`run-${run}`, 'share', 0, 'alice'));
+  assert.equal(refusals.filter((refusal) => refusal === undefined).length, 400);
+  assert.equal(quotas.enter('another', 'share', 0, 'bob'), undefined);
+  assert.equal(quotas.enter('alice', 'a1', 0), undefined);
+});

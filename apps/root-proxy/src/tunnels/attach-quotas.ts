@@ -17,17 +17,23 @@ export class AttachQuotas {
   readonly #tunnels = new CountQuota(TUNNELS_PER_AGENT);
   readonly #messages = new RateQuota(MESSAGES, MAX_KEYS);
 
-  /** Reserves a tunnel slot, which `left` releases. If none is available, returns the reason and a retry delay. */
+  /**
+   * Reserves a tunnel slot, which `left` releases. If none is available, returns the reason and a retry delay.
+   *
+   * @param shareOwner All shares of this user count as one leaf cluster, because each run of a share has a new site.
+   */
   enter(
     leaf: string,
     agent: string,
     now: number,
+    shareOwner?: string,
   ): { readonly detail: string; readonly retryAfterMs: number } | undefined {
     const name = `${leaf}/${agent}`;
     const own = this.#agents.take(name, now);
     if (own.kind === 'refused') return tooOften(`agent ${name}`, own.retryAfterMs);
-    const all = this.#leaves.take(leaf, now);
-    if (all.kind === 'refused') return tooOften(`leaf cluster ${leaf}`, all.retryAfterMs);
+    const group = shareOwner === undefined ? `leaf cluster ${leaf}` : `the shares of ${shareOwner}`;
+    const all = this.#leaves.take(group, now);
+    if (all.kind === 'refused') return tooOften(group, all.retryAfterMs);
     if (this.#tunnels.acquire(name).kind === 'granted') return undefined;
     return {
       detail: `agent ${name} has reached the limit of ${TUNNELS_PER_AGENT} tunnels on this root proxy`,

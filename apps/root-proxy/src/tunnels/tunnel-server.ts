@@ -279,7 +279,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
       if (this.#deps.shares.bySite.get(identity.leaf)?.user !== identity.user)
         return this.#refuse(stream, identity, Reason.REASON_DENIED, SHARE_ENDED, RETRY_AFTER_MS.share);
     }
-    const unwelcome = this.#checkAdmission(check.hello);
+    const unwelcome = this.#checkAdmission(check.hello, identity.kind === 'share' ? identity.user : undefined);
     if (unwelcome !== undefined) return this.#refuse(stream, identity, ...unwelcome);
     await this.#welcome(stream, check.hello, connection).run(messages);
   }
@@ -297,7 +297,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
   }
 
   /** Returns the reason, message and retry delay if a valid hello must be rejected for now. */
-  #checkAdmission(hello: AcceptedHello): [carry.Reason, string, number] | undefined {
+  #checkAdmission(hello: AcceptedHello, shareOwner: string | undefined): [carry.Reason, string, number] | undefined {
     const { proxy, maxTunnels } = this.#options;
     if (this.#runner.claims.status().draining)
       return [Reason.REASON_SHUTDOWN, `root proxy ${proxy} is shutting down`, RETRY_AFTER_MS.draining];
@@ -317,7 +317,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
         `root proxy ${proxy} has no memory for more than ${this.#tunnels.size} tunnels; give it more memory and restart it`,
         RETRY_AFTER_MS.overloaded,
       ];
-    const refusal = this.#quotas.enter(hello.leaf, hello.agent, now());
+    const refusal = this.#quotas.enter(hello.leaf, hello.agent, now(), shareOwner);
     return refusal && [Reason.REASON_OVERLOADED, refusal.detail, refusal.retryAfterMs];
   }
 
