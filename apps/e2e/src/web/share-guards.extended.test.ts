@@ -40,7 +40,7 @@ after(async () => {
 
 test("a user can neither see nor end another's share, nor share in a way that the policy lacks", async () => {
   assert.doesNotMatch((await site.xylem('share ls', 'eve')).out, /bob/);
-  assert.match((await site.xylem(`share rm ${share.host}`, 'eve')).err, /you can end no running share/);
+  assert.match((await site.xylem(`share rm ${share.host}`, 'eve')).err, /no share that you may end/);
   assert.match((await site.xylem(`share ${port} --public`, 'eve')).err, /does not let you share publicly/);
   assert.match(await visit('bob'), /^200 /);
 });

@@ -143,7 +143,8 @@ test("auditors see all shares, and only administrators end another user's", asyn
   const [alice, bob, auditor, root] = await Promise.all(['alice', 'bob', 'auditor', 'root'].map(bench.logIn));
   const { host, repeat } = await alice.start({ audience: ['bob'] });
   assert.deepEqual(await Promise.all([bob.list(), auditor.list()]), [[], [host]]);
-  for (const other of [bob, auditor]) await assert.rejects(other.call(UserService.endShare, { host }), /can end no/);
+  for (const other of [bob, auditor])
+    await assert.rejects(other.call(UserService.endShare, { host }), /no share that you may end/);
   await root.call(UserService.endShare, { host });
   await assert.rejects(repeat(), { ...ENDED, message: /ended by root/ });
   assert.partialDeepStrictEqual(bench.listEvents(), [
@@ -265,4 +266,23 @@ test("a share's certificate can do no more at a registry than an anonymous clien
     const answer = await bench.wire.json(path, sent);
     assert.match(String(answer.body['error']), /requires an? \w+ certificate|only |cannot be renewed/, path);
   }
+});
+
+test('a user cannot fill the store with ended shares', async (t) => {
+  const bench = await openBench(t);
+  const alice = await bench.logIn('alice');
+  const first = await alice.start();
+  await alice.call(UserService.endShare, { host: first.host });
+  const under = `${SHARES_PREFIX}alice/`;
+  const list = async () => (await readSnapshot(bench.store)).records.filter(({ key }) => key.startsWith(under));
+  const stored = JSON.parse((await list())[0].value);
+  const older = Array.from({ length: 110 }, (_, index) => ({
+    ...stored,
+    host: `${index}.example`,
+    renewedAtMs: index,
+  }));
+  await changeRecords(bench.store, Object.fromEntries(older.map((each) => [under + each.host, each])));
+  await alice.start({ name: 'next' });
+  assert.equal((await list()).length, 101);
+  await assert.rejects(first.repeat(), ENDED);
 });

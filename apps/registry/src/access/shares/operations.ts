@@ -27,6 +27,7 @@ const LEASE_MS = 90_000;
 /** How long a run that was ended from elsewhere is remembered, because its machine may be asleep. */
 const ENDED_MS = 7 * 86_400_000;
 const MAX_SHARES_PER_USER = 10;
+const MAX_ENDED_PER_USER = 100;
 const REPLACED = 'was replaced by a later run with the same name';
 
 export const SHARE_OPERATIONS: readonly Operation<AccessServices>[] = [
@@ -153,8 +154,15 @@ async function assertRoomFor({ user, host }: WantedShare, context: Context): Pro
     const options = { reason: 'share-name-taken' };
     throw new RegistryRequestError('exists', `${host} is shared by another user`, 'choose another name', options);
   }
-  const others = (await openRecords(context).list(`${user}/`)).filter((each) => each.host !== host && !each.ended);
-  if (others.length < MAX_SHARES_PER_USER) return;
+  const records = openRecords(context);
+  const others = (await records.list(`${user}/`)).filter((each) => each.host !== host);
+  // Each name can leave an ended record for a week, and the user chooses the names.
+  const ended = others.filter((each) => each.ended).sort((a, b) => b.renewedAtMs - a.renewedAtMs);
+  for (const { host: old } of ended.slice(MAX_ENDED_PER_USER)) {
+    const read = await records.read(`${user}/${old}`);
+    if (read.record?.ended !== undefined) await records.replace(read, undefined);
+  }
+  if (others.length - ended.length < MAX_SHARES_PER_USER) return;
   const message = `you already have ${MAX_SHARES_PER_USER} shares, which is the limit`;
   throw new RegistryRequestError('denied', message, 'end one of them first', { reason: 'share-limit' });
 }
