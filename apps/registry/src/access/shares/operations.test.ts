@@ -125,7 +125,8 @@ test('a run comes back after its record has lapsed, but not after it was replace
   const alice = await bench.logIn('alice');
   const first = await alice.start();
   await changeRecords(bench.store, { [`${SHARES_PREFIX}alice/${first.host}`]: undefined });
-  await eventually(async () => (await alice.list()).length === 0);
+  await eventually(() => bench.listEvents().length === 2);
+  assert.deepEqual(await alice.list(), []);
   assert.equal((await first.repeat()).leaf, first.leaf);
   await assert.rejects(first.repeat({ isPublic: true }), /cannot be changed/);
 
@@ -135,6 +136,14 @@ test('a run comes back after its record has lapsed, but not after it was replace
   assert.deepEqual(await alice.list(), [first.host]);
   await alice.call(UserService.endShare, { host: second.host });
   for (const run of [first, second]) await assert.rejects(run.repeat(), ENDED);
+  assert.deepEqual(
+    bench.listEvents().map(({ kind, details }) => details.cause ?? kind),
+    [
+      ...['share.started', 'lapsed because it was not renewed'],
+      ...['share.started', 'was replaced by a later run with the same name'],
+      ...['share.started', 'share.ended'],
+    ],
+  );
   assert.equal((await alice.start()).host, first.host);
 });
 
