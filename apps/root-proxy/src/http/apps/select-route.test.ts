@@ -29,7 +29,7 @@ for (const [expected, targets] of [
   [400, [`/api/${'a%2Fb;c//%2e/\\'.repeat(1_000)}`]],
 ])
   for (const target of targets)
-    test(`${target.slice(0, 40)} selects ${expected}`, () => assert.equal(select(target), expected));
+    test(`${target.slice(0, 40)} selects ${String(expected)}`, () => assert.equal(select(target), expected));
 
 for (const [destination, expected] of [
   ['https://shop.example/api/b', 'api'],
