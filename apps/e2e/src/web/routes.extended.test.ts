@@ -29,7 +29,9 @@ new WebSocket('wss://' + location.host + '/api/live').onmessage = ({ data }) => 
 </script>`;
 
 const serveApi: RequestListener = (request, response) =>
-  void text(request).then((body) => response.end(`api ${request.url} ${body} ${request.headers['xylem-user']}`));
+  void text(request).then((body) =>
+    response.end(`api ${request.url} ${body} ${String(request.headers['xylem-user'])}`),
+  );
 const front = createServer((_request, response) => response.setHeader('Content-Type', 'text/html').end(PAGE));
 const api = createServer(serveApi);
 new WebSocketServer({ server: api }).on('connection', (socket, { url }) => socket.send(`socket ${url}`));

@@ -15,7 +15,7 @@ import type { StoreMirror } from '../../store/mirror.ts';
 
 export interface ServerNameSettings {
   /** The server's host names in this registry's configuration. */
-  readonly hosts?: readonly string[];
+  readonly hosts?: readonly string[] | undefined;
   /** The internal domain, which root proxies' own certificates name. */
   readonly domain?: string;
 }

@@ -71,7 +71,7 @@ for (const [name, rules, route, port] of [
     false,
   ],
 ])
-  test(`under ${name}, an agent in another site ${route ? 'allows' : 'denies'} the route, and ${port ? 'allows' : 'denies'} its port`, () => {
+  test(`under ${name as string}, an agent in another site ${route ? 'allows' : 'denies'} the route, and ${port ? 'allows' : 'denies'} its port`, () => {
     const policy = decodeDistributedPolicy(sendToAgent(read(rules)));
     assert.deepEqual([decide(policy, SHOP).allowed, decide(policy, undefined).allowed], [route, port]);
   });
