@@ -299,7 +299,7 @@ async function openAreas(context: Context, core: CoreServices): Promise<Omit<Reg
         user,
         app,
         lifetimeMs,
-        buildAppClaims(activePolicy.rules.policy, state?.id, record, activePolicy.users, Date.now()),
+        buildAppClaims(activePolicy.rules.policy, app, state?.id, record, activePolicy.users, Date.now()),
       );
     },
     published: (at) => publications.at(at) ?? shares.findOpened(at),

@@ -42,7 +42,7 @@ const NODE_PORTS: Readonly<Partial<Record<Service, number>>> = { ssh: 22, ssh2: 
 /** The size of the sparse file whose download stands for an open file session. */
 const ENDLESS_BYTES = 2 ** 36;
 
-const assertedClaims = z.object({ sub: z.string(), groups: z.array(z.string()) });
+const assertedClaims = z.object({ sub: z.string(), groups: z.array(z.string()).default([]) });
 
 const SALES_SCHEMA = `CREATE SCHEMA sales AUTHORIZATION writer CREATE TABLE customers (id int PRIMARY KEY);
   CREATE PROCEDURE leave_table() LANGUAGE plpgsql AS $$ BEGIN IF pg_has_role('writer', 'usage') THEN

@@ -307,7 +307,8 @@ export function expectAttempt(state: State, attempt: Attempt): Expectation {
     const user = authenticate(state, attempt);
     const isSignedIn = path === 'share' && typeof user === 'object';
     const host = state.shares.get(attempt.owner ?? '')?.isPublic === true ? OWN_HOST : LOCAL_HOST;
-    const told = isSignedIn && `${formatIdentity(state, user)} at ${host}${IN_PLAIN_HEADERS}`;
+    // A share is told no groups.
+    const told = isSignedIn && `${user.name} in  at ${host}${IN_PLAIN_HEADERS}`;
     return { isAllowed: judgeShareVisit(state, attempt, user), detail: told || `a visitor at ${host}` };
   }
   // Anyone may visit the name of the second app while it is published.

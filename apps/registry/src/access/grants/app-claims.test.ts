@@ -4,7 +4,7 @@ import { readPolicy } from '@xylem/policy';
 import { isEmailAddress } from '../../store/records/user-record.ts';
 import { buildAppClaims } from './app-claims.ts';
 
-const { policy } = readPolicy('groups: { family: [carol] }');
+const { policy } = readPolicy('groups: { family: [carol] }\nsharing: [{ allow: [dave], domain: share.example }]');
 const external = { groups: ['staff'], untilMs: 2, email: 'sso@example.com' };
 const others = [{ name: 'dave', email: 'Shared@example.com' }];
 
@@ -22,11 +22,18 @@ test('an app learns the ID, the email address and either all groups or their num
     ],
     [{ groups: Array.from({ length: 200 }, (_, index) => `department-${index}`) }, { groups_omitted: 201 }],
   ])
-    assert.deepEqual(buildAppClaims(policy, '1f', { name: 'carol', groups: [], ...user }, others, 1), {
+    assert.deepEqual(buildAppClaims(policy, 'wiki.example', '1f', { name: 'carol', groups: [], ...user }, others, 1), {
       user_id: '1f',
       email: undefined,
       ...expected,
     });
+});
+
+test('a share learns neither groups nor the email address', () => {
+  const carol = { name: 'carol', groups: ['ops'], external };
+  assert.deepEqual(buildAppClaims(policy, '3000-dave-k3v7q2xa.share.example', '1f', carol, others, 1), {
+    user_id: '1f',
+  });
 });
 
 test('an email address is one ASCII address', () => {

@@ -1,4 +1,4 @@
-import { resolvePrincipals } from '@xylem/policy';
+import { findShareDomain, resolvePrincipals } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import type { JWTPayload } from 'jose';
 import { findOwnEmail, getUserGroups } from '../../store/records/user-record.ts';
@@ -13,12 +13,15 @@ const MAX_GROUPS_BYTES = 2_048;
  */
 export function buildAppClaims(
   policy: Policy,
+  host: string,
   id: string | undefined,
   user: UserRecord | undefined,
   all: readonly UserRecord[],
   nowMs: number,
 ): JWTPayload {
   if (user === undefined) return {};
+  // A share belongs to an ordinary user, who could otherwise learn the groups of anyone who follows a link.
+  if (findShareDomain(policy, host) !== undefined) return { user_id: id };
   const groups = [...resolvePrincipals(policy, user.name, getUserGroups(user, nowMs)).groups].sort();
   const fits = Buffer.byteLength(JSON.stringify(groups)) <= MAX_GROUPS_BYTES;
   return { user_id: id, email: findOwnEmail(user, all), ...(fits ? { groups } : { groups_omitted: groups.length }) };
