@@ -115,7 +115,7 @@ export async function findSharingConflicts(deps: HostNameDeps, storedYaml: strin
   const stored = read.ok ? read.policy : undefined;
   const added = domains.filter((domain) => !listShareDomains(stored).includes(domain));
   const { record: addresses } = await deps.store.read(ADDRESSES_KEY, decodeAddresses);
-  const serverNames = indexServerNames({ hosts: deps.hosts }, addresses, deps.store.mirror);
+  const serverNames = indexServerNames({ hosts: deps.hosts ?? [] }, addresses, deps.store.mirror);
   const conflicts = [
     ...(await Promise.all(added.map((domain) => findWildcardConflict(deps, `*.${domain}`)))),
     ...[...serverNames].map(([host, { state }]) => (state === 'retired' ? undefined : findCookieConflict(added, host))),

@@ -15,7 +15,7 @@ import type { StoreMirror } from '../../store/mirror.ts';
 
 export interface ServerNameSettings {
   /** The server's host names in this registry's configuration. */
-  readonly hosts?: readonly string[] | undefined;
+  readonly hosts?: readonly string[];
   /** The internal domain, which root proxies' own certificates name. */
   readonly domain?: string;
 }

@@ -7,6 +7,7 @@ import { test } from 'node:test';
 /** The kinds of record that no replay case changes, by the reason why an old record of that kind is safe. */
 const WITHOUT_CASE = {
   'it describes a login, which ends by its record in revocations/': ['delegations', 'logins', 'mfa-sessions'],
+  'backups omit it, and a running command creates it again': ['shares'],
   'the restore reports a later change': ['http2'],
   'it holds a text that only the record `policy` puts into effect': ['policy-texts/v1'],
   'it is read only while apply/progress exists, which the restore deletes': ['apply-journals/v1'],

@@ -87,7 +87,10 @@ const DEPLOYMENTS = [
       ListDevices: () => ({ devices: [{ id: '1', leaf: 'c', agent: 'a1' }] }),
       ListTokens: () => ({ tokens: [{ fleet: { uses: 9, maxUses: 10 } }] }),
       ListApps: () => ({
-        apps: [{ host: 'wiki.example', keys: APP_KEYS, isDown: true, upstreamProblem: 'cause; remedy' }],
+        apps: [
+          { host: 'wiki.example', keys: APP_KEYS, isDown: true, upstreamProblem: 'cause; remedy' },
+          { host: '*.preview.example', certificateProblem: 'cause; remedy' },
+        ],
       }),
       ListApiKeys: () => ({
         keys: [
