@@ -51,7 +51,7 @@ export function parseTarget(text: string, port: 'required' | 'optional' = 'optio
 
 /** Like `parseTarget`, where an app may be meant. It also accepts a wildcard app, such as `*.preview.example`. */
 export function parseTargetOrApp(text: string): TargetResult {
-  const parsed = /^\*\.[^:]+$/.test(text) ? parseTarget(`x${text.slice(1)}`) : undefined;
+  const parsed = /^\*\.[^:.]+\.[^:]+$/.test(text) ? parseTarget(`x${text.slice(1)}`) : undefined;
   if (parsed?.ok !== true) return parseTarget(text);
   return { ok: true, target: { ...parsed.target, node: `*${parsed.target.node.slice(1)}` } };
 }

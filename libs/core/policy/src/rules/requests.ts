@@ -122,6 +122,8 @@ export function buildApprovedRule(source: RequestableRule, access: ApprovedAcces
 
 function narrowTargets(rule: Rule, query: Target & Pick<PolicyQuery, 'isListedNode' | 'isDatabase'>): Rule['targets'] {
   const { port } = query;
+  // This is a wildcard app. As the node of an approved rule, it would match many nodes.
+  if (query.node.startsWith('*')) return [];
   const matching = rule.targets.filter((target) => matchesTargetHost(rule, target.node, query));
   const node = matching.some((target) => isNetworkPattern(target.node)) ? networkPatternOfHost(query.node) : query.node;
   if (port === 0) return matching.map(({ ports }) => ({ node, ports }));

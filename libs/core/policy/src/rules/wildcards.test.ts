@@ -5,6 +5,7 @@ import { decodeDistributedPolicy, encodeDistributedPolicy } from '../file/distri
 import { formatPolicyProblem, readNewPolicy, readPolicy } from '../file/read-policy.ts';
 import { findDialledApp } from './apps.ts';
 import { evaluatePolicy, mayPublish } from './decide.ts';
+import { findRequestableRules } from './requests.ts';
 import { slicePolicyForLeaf } from './rule-index.ts';
 import type { Policy } from './types.ts';
 import { encodeAppKey, resolveAppKey } from './wildcards.ts';
@@ -126,4 +127,17 @@ test('no publication is served under a wildcard', () => {
   const query = { ...INGRESS, user: 'bob', groups: [], nowMs: 0 };
   assert.equal(mayPublish(policy, query, 'pr-1.preview.example'), false);
   assert.equal(mayPublish(policy, query, 'preview.example'), true);
+});
+
+test('a request for a wildcard is never one for a pattern of nodes', () => {
+  const requestable = { approvers: ['bob'], maxDuration: '1h' };
+  const policy = read({ rules: [{ name: 'any', allow: ['ann'], sites: ['*'], nodes: ['*'], requestable }] });
+  for (const [node, count] of [
+    ['web', 1],
+    ['*', 0],
+    ['*.preview', 0],
+  ] as const) {
+    const query = { user: 'ann', groups: [], leaf: 'example', node, port: 0, nowMs: 0 };
+    assert.equal(findRequestableRules(policy, query).length, count, node);
+  }
 });
