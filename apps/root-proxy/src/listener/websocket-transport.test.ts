@@ -134,7 +134,8 @@ test('rejects transport requests without an upgrade, and those of web pages', as
 
 test('the plain HTTP listener serves the web UI to https:// pages only, and no CONNECT', async () => {
   const host = 'root.example';
-  assert.match(await send('/', { host }), /^200 <!doctype html>/i);
+  const navigation = { 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'document', accept: 'text/html' };
+  assert.match(await send('/', { host, ...navigation }), /^200 <!doctype html>/i);
   assert.match(await send('/api/sign-out', { host, origin: `https://${host}` }, 'POST'), /^200 /);
   assert.match(await send('/api/sign-out', { host, origin: `http://${host}` }, 'POST'), /^403 .*requires https/);
   assert.match(await send('/api/sign-out', { host, origin: 'https://other.example' }, 'POST'), /^403 /);
