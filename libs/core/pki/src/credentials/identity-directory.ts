@@ -216,7 +216,13 @@ function isTruncated(path: string): boolean {
 export function readIdentityMetadata(directory: string): IdentityMetadata | undefined {
   if (!hasIdentity(directory)) return undefined;
   const current = (): string => activeVersion(directory);
-  return readStable(current, () => readMetadata(join(directory, current(), METADATA_FILE)));
+  try {
+    return readStable(current, () => readMetadata(join(directory, current(), METADATA_FILE)));
+  } catch (error) {
+    // A logout in another process may have removed the identity meanwhile.
+    if (hasIdentity(directory)) throw error;
+    return undefined;
+  }
 }
 
 function readMetadata(path: string): IdentityMetadata {
