@@ -160,11 +160,14 @@ describe('a new administrator', () => {
     await assertAccessible(admin, 'a machine');
     await press('Remove from rule team-berlin');
     await admin.locator('.confirmation dialog').waitFor();
+    const refreshed = admin.waitForResponse(/CheckMachineAccess/);
     const granted = await deployment.administer('policy', 'grant', 'carol', '--site', 'berlin', '--node', 'bd');
     assert.match(granted.out, /\+ user:carol gains bd\.berlin.*is now active/s);
     assert.match(granted.err, /site berlin has no node bd/);
     const unset = ['policy', 'grant', 'carol', '--site', 'berlin', '--node', 'db', '--until', ''];
     await assert.rejects(deployment.administer(...unset), /--until is empty/);
+    // The page refreshes behind the dialog.
+    await refreshed;
     await confirm(/Loses/);
     await admin.getByText(/^Someone else has just changed the policy/).waitFor();
     await press('Remove from rule team-berlin');

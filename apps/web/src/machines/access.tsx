@@ -97,7 +97,7 @@ export function MachineAccess({ machine }: { readonly machine: access.Machine })
           )
         }
       </QueryResult>
-      {uses.length > 0 && <PolicyUses uses={uses} showsSubject />}
+      <PolicyUses uses={uses} showsSubject />
       <Problem of={policyOutline.error.value} />
       <div class="tools">
         <GrantButton preset={{ place: machine.leaf, node: others.length === 0 ? (only?.name ?? '') : '' }} />

@@ -33,16 +33,18 @@ interface PolicyUsesProps {
   readonly showsSubject?: boolean;
 }
 
-/** Lists the policy entries that apply to a user or group. */
+/** Lists the policy entries that apply to a user or group. It stays mounted while they reload, to show an action's error. */
 export function PolicyUses({ uses, showsSubject = false }: PolicyUsesProps) {
   const headings = ['Effect', 'Applies to', ...(showsSubject ? [{ extra: 'Through' }] : []), { unseen: 'Actions' }];
   const { run, error } = useAction();
   return (
     <>
       <Problem of={error} />
-      <PagedTable label="Policy entries" headings={headings} items={uses}>
-        {(use) => <Row use={use} showsSubject={showsSubject} run={run} />}
-      </PagedTable>
+      {uses.length > 0 && (
+        <PagedTable label="Policy entries" headings={headings} items={uses}>
+          {(use) => <Row use={use} showsSubject={showsSubject} run={run} />}
+        </PagedTable>
+      )}
     </>
   );
 }
