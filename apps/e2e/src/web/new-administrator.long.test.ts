@@ -166,7 +166,7 @@ describe('a new administrator', () => {
     assert.match(granted.err, /site berlin has no node bd/);
     const unset = ['policy', 'grant', 'carol', '--site', 'berlin', '--node', 'db', '--until', ''];
     await assert.rejects(deployment.administer(...unset), /--until is empty/);
-    // The page refreshes behind the dialog.
+    // Wait until the page has reloaded its rules while the dialog is still open.
     await refreshed;
     await confirm(/Loses/);
     await admin.getByText(/^Someone else has just changed the policy/).waitFor();

@@ -5,7 +5,7 @@ import { rewordForShare, watchRequest } from './shares.ts';
 
 const BROWSER = { method: 'GET', headers: { accept: 'text/html', 'sec-fetch-mode': 'navigate' } };
 
-test('a visitor is told what is wrong with a share, in the page itself', () => {
+test("a share's error page shows its visitor the cause", () => {
   for (const [status, cause, expected] of [
     [502, 'refused', /<p>The share is running, but nothing listens on port 3000/],
     [503, 'leaf-offline', /<p>The machine that shares this address is asleep or offline/],
