@@ -1,7 +1,7 @@
 /** Serves unary gRPC methods as JSON over HTTP. See docs/reference/api.md. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { parseJson } from '@xylem/base';
-import { explainUnanswered } from '../errors.ts';
+import { explainUnanswered, StatusError } from '../errors.ts';
 import { JSON_ERROR_STATUS, JsonApiError, toJsonApiError } from './errors.ts';
 import { matchRoutePath, parseRoute } from './routes.ts';
 import type { JsonRoute } from './routes.ts';
@@ -74,6 +74,8 @@ export class JsonGateway {
       const query = new URLSearchParams(request.url.slice(path.length));
       const encoded = encodeRequest(method, { path: values, query, body }, route.maxValues);
       const answer = await call(encoded).catch((error: unknown) => {
+        // Parsing a large body again takes four times its size in memory, so an ordinary refusal does without it.
+        if (!(error instanceof StatusError && error.isUnanswered)) throw error;
         const fields = body === undefined ? { checkOnly: query.get('checkOnly') === 'true' } : parseJson(String(body));
         const explained = explainUnanswered(error, route.path, fields);
         throw toJsonApiError(explained) ?? explained;
