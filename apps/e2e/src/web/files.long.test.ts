@@ -220,11 +220,12 @@ describe('files and terminals', () => {
     assert.equal(page.url(), first);
 
     await erin.goto(`http://${root}/connections`);
-    // The list also has the connection of the file browser.
+    // The list also has the connection of the file browser. A row stays until the list's next update.
+    const rows = erin.getByRole('rowheader', { name: 'db.berlin:2222' });
     for (const left of [1, 0]) {
       await button('End: db.berlin:2222', erin).first().click();
       await button('End', erin).click();
-      await eventually('the end', async () => (await button('End: db.berlin:2222', erin).count()) === left);
+      await eventually('the end', async () => (await rows.count()) === left);
     }
     await page.getByText('The connection was closed: ended by erin.').waitFor();
     await button('Open again').click();
