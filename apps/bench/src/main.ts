@@ -5,13 +5,11 @@
 import { dirname, join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { errorMessage } from '@xylem/base';
-import { Rig, REPOSITORY, xylemCommand } from '@xylem/harness';
+import { KubernetesServer, Rig, REPOSITORY, xylemCommand } from '@xylem/harness';
 import type { RigOptions } from '@xylem/harness';
 import { requirePackages, findOpenSsh10 } from '@xylem/testkit';
-import { benchAccessReport } from './access-report.ts';
 import { benchAged } from './aged/measure.ts';
 import { DEFAULT_TUNNELS, TUNNEL_CATALOG } from './catalog.ts';
-import { benchConsole } from './console.ts';
 import { benchDatabase } from './database.ts';
 import { benchDistance, enableLoopback, isInEmptyNetwork, runInEmptyNetwork } from './distance.ts';
 import { benchFleet } from './fleet.ts';
@@ -22,11 +20,11 @@ import { benchMemory } from './memory.ts';
 import { benchNames } from './names.ts';
 import { benchOutage } from './outage.ts';
 import { benchOverload } from './overload.ts';
+import { renderFigures } from './page/performance-page.ts';
 import { publishResults, showResult } from './page/publish.ts';
-import { renderTables } from './page/tables.ts';
+import { benchPaths } from './paths/measure.ts';
 import { benchPostgres } from './pgbench.ts';
 import { benchPolicy } from './policy.ts';
-import { benchRecordedSsh } from './recorded-ssh.ts';
 import { benchRecordings } from './recordings.ts';
 import { benchRegions } from './regions/measure.ts';
 import { benchRegistry } from './registry/measure.ts';
@@ -45,6 +43,7 @@ import { benchThroughput } from './throughput.ts';
 import { benchWeb } from './web/measure.ts';
 
 const BENCHES: Readonly<Record<string, (run: BenchRun) => Promise<void>>> = {
+  paths: benchPaths,
   throughput: benchThroughput,
   latency: benchLatency,
   distance: benchDistance,
@@ -67,14 +66,15 @@ const BENCHES: Readonly<Record<string, (run: BenchRun) => Promise<void>>> = {
   share: benchShare,
   survive: benchSurvival,
   storm: benchStorm,
-  console: benchConsole,
-  recorded: benchRecordedSsh,
   recordings: benchRecordings,
   policy: benchPolicy,
-  access: benchAccessReport,
   aged: benchAged,
 };
 const USAGE = `Usage: npm run bench -- <name> [options]
+  paths       each feature through the CLI, the web UI, the API and the gateway, beside OpenSSH and nginx, and the cost of
+              administrators' commands at ten times the usual size, sorted by the gap (needs root, Chromium, micromamba,
+              PostgreSQL, etcd, curl, python3, and the same as distance)
+              [--only 'upload,xylem ls', parts of the tasks' names] [--rtt 0,40] [--sizes 1,10]
   compare     run throughput, distance and latency, which takes about 7 minutes
   throughput  throughput, CPU time and memory of Xylem and other tunnels
               [--rounds 3] [--rest 15] [--mib 192] [--only ${DEFAULT_TUNNELS.join(',')}]
@@ -123,25 +123,19 @@ const USAGE = `Usage: npm run bench -- <name> [options]
   survive     pauses in scp, pg_dump, a WebSocket and shells while root proxies, the load balancer and the network fail,
               followed by storm [--mib 1024]
   storm       recovery of 2,000 connections of one client, with every process on one core (needs taskset)
-  recorded    xylem ssh and scp with and without recording
-              [--rounds 3] [--rest 15] [--mib 1024]
   recordings  time to search session recordings on disk and in SeaweedFS, which micromamba installs
               [--rounds 3] [--mib 1024]
   policy      time for one policy decision with 2,000 label rules
-  access      time for access reports with 10,000 sites and 1,000 users
-              [--rounds 3]
-  aged        start-up, the first recorded session, audit searches, a policy edit and a backup after a year of use; size 10
+  aged        start-up, the first recorded session, audit searches and a backup after a year of use; size 10
               has 2 GiB of audit log, 50,000 recordings, 2,000 users and 1,000 rules (needs sshd)
               [--sizes 1,10] [--rounds 3]
-  console     size of the web UI's first view, and search latency with 10,000 sites (needs Chromium)
-              [--rounds 3]
   show NAME   print all published figures of a benchmark
   report      copy new results to apps/bench/results, and generate docs/reference/performance.md, its chart and the
               table in README.md from that directory
 The benchmarks measure the release executable and any other tunnels that are found in PATH.
 To measure another executable, run: SHIPPED_XYLEM=/path/to/xylem node apps/bench/src/main.ts <name> --results DIRECTORY
 To compare with the latest release, run: npm run bench -- throughput --only xylem,release,xylem-forward,release-forward
---only accepts ${Object.keys(TUNNEL_CATALOG).join(', ')}.
+For tunnels, --only accepts ${Object.keys(TUNNEL_CATALOG).join(', ')}.
 Results are saved in --results (default: .xylem/bench), unless steal time exceeded ${MAX_STEAL_PERCENT} %.
 `;
 
@@ -150,10 +144,10 @@ const SYNTAX = {
   tokens: true,
   options: {
     help: { type: 'boolean', short: 'h' },
-    only: { type: 'string', default: DEFAULT_TUNNELS.join(',') },
+    only: { type: 'string' },
     rounds: { type: 'string', default: '3' },
     rest: { type: 'string' },
-    rtt: { type: 'string', default: '0,40,100' },
+    rtt: { type: 'string' },
     sizes: { type: 'string', default: '1,10' },
     mib: { type: 'string' },
     dials: { type: 'string', default: '1000' },
@@ -182,12 +176,12 @@ const flags = tokens.flatMap((token) =>
   token.kind === 'option' && token.name !== 'results' ? [token.rawName, token.value ?? ''] : [],
 );
 const options: BenchOptions = {
-  only: values.only.split(','),
+  only: values.only?.split(',') ?? (command === 'paths' ? [''] : DEFAULT_TUNNELS),
   rounds: Number(values.rounds),
   restMs: Number(values.rest ?? { tailscale: 12, web: 30 }[command] ?? 15) * 1_000,
-  roundTripsMs: values.rtt.split(',').map(Number),
+  roundTripsMs: (values.rtt ?? (command === 'paths' ? '0,40' : '0,40,100')).split(',').map(Number),
   sizes: values.sizes.split(',').map(Number),
-  mib: Number(values.mib ?? (['recorded', 'recordings', 'survive'].includes(command) ? 1_024 : 192)),
+  mib: Number(values.mib ?? (['recordings', 'survive'].includes(command) ? 1_024 : 192)),
   dials: Number(values.dials),
   agents: Number(values.agents),
   seconds: Number(values.seconds ?? { database: 3, idle: 660, overload: 100 }[command] ?? 20),
@@ -217,9 +211,10 @@ function closeRigs(): Promise<unknown> {
 
 async function bench(name: string, extras: Pick<BenchRun, 'whileIdle'> = {}): Promise<void> {
   if (['ssh', 'start', 'tailscale'].includes(name)) buildTailscale();
-  if (name === 'ssh') await findOpenSsh10();
+  if (['ssh', 'paths'].includes(name)) await findOpenSsh10();
+  if (name === 'paths') await Promise.all([requirePackages('nginx-light'), KubernetesServer.downloadPrograms()]);
   if (name === 'web') await requirePackages('nginx-light', 'nghttp2-client');
-  if (['distance', 'idle', 'trips', 'regions', 'names', 'ssh', 'start', 'tailscale', 'web'].includes(name)) {
+  if (['distance', 'idle', 'trips', 'regions', 'names', 'paths', 'ssh', 'start', 'tailscale', 'web'].includes(name)) {
     if (!isInEmptyNetwork()) return runInEmptyNetwork([name, ...flags, '--results', values.results]);
     enableLoopback();
   }
@@ -232,7 +227,7 @@ async function bench(name: string, extras: Pick<BenchRun, 'whileIdle'> = {}): Pr
     await closeRigs();
   }
   const refusal = report.save(values.results, readStealPercent());
-  console.log(renderTables([report.result]));
+  console.log(renderFigures(report.result));
   console.error(`${name} took ${Math.round((performance.now() - startedAt) / 1_000)} s`);
   if (refusal === undefined) return;
   console.error(refusal);

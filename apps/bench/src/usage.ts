@@ -23,6 +23,11 @@ export function readUsage(root: number): Usage {
   };
 }
 
+/** Returns the CPU time of one process. Unlike `readUsage`, it is quick enough to call during a measurement of latency. */
+export function readOwnCpuSeconds(pid: number): number {
+  return readProcess(pid)?.cpuSeconds ?? 0;
+}
+
 /** Returns the proportional set size (PSS) of a process and its descendants. */
 export function readProportionalMib(root: number): number {
   const readKib = (pid: number): number =>

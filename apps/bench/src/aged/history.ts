@@ -40,8 +40,8 @@ export function buildUsers({ users }: HistorySize): readonly (readonly [key: str
   });
 }
 
-/** Returns a policy under which the rig's user has recorded SSH to `web.berlin`. `edit` changes one port in it. */
-export function buildPolicy({ users, rules, apps }: HistorySize, edit: number): string {
+/** Returns a policy under which the rig's user has recorded SSH to `web.berlin`. */
+export function buildPolicy({ users, rules, apps }: HistorySize): string {
   const lines = Array.from({ length: rules - 2 }, (_, index) => {
     const team = `group:team${index % (users / USERS_PER_TEAM)}`;
     const kinds = [
@@ -59,7 +59,7 @@ export function buildPolicy({ users, rules, apps }: HistorySize, edit: number): 
   return `admins: [${USER}]
 apps:
 ${hosts.join('')}rules:
-  - { name: work, allow: [${USER}], sites: [berlin], nodes: ['web:22,${8_000 + edit}'], logins: [${userInfo().username}] }
+  - { name: work, allow: [${USER}], sites: [berlin], nodes: ['web:22'], logins: [${userInfo().username}] }
   - { name: recorded, record: [everyone], sites: [berlin], nodes: [web], channels: [terminal, command, files] }
 ${lines.join('')}`;
 }

@@ -54,7 +54,7 @@ async function measureSize(run: BenchRun, sshd: SshdProcess, scale: number): Pro
   const [auditFile, recordings] = [join(directory, 'audit'), join(directory, 'recordings')];
   mkdirSync(recordings, { recursive: true });
   const rig = await run.createRig({
-    policy: buildPolicy(size, 0),
+    policy: buildPolicy(size),
     hasAuditFiles: true,
     proxy: { audit: { file: auditFile }, recordings: { dir: recordings } },
   });
@@ -74,7 +74,6 @@ async function measureSize(run: BenchRun, sshd: SshdProcess, scale: number): Pro
   const [proxy, agent] = await measureStart(scene, 'restart', startAgent);
   for (let round = 0; round < run.options.rounds; round += 1)
     await measure(scene, 'a later recorded session', () => runXylem(rig, proxy, 'ssh', NODE, 'true'));
-  await measurePolicyEdits(scene, registry, proxy, run.options.rounds);
   const admin = ['--admin-dir', join(rig.directory, 'registry', 'admin'), '--registry', rig.registryAddress];
   await measure(scene, 'backup', () =>
     runXylem(rig, proxy, 'backup', '--unencrypted', ...admin, join(directory, 'backup')),
@@ -116,23 +115,6 @@ async function measureStart(
   await waitUntilIdle(proxy.service);
   record(`CPU seconds, root proxy, from its ${name} until idle`, readUsage(proxy.service.pid).cpuSeconds);
   return [proxy, agent];
-}
-
-async function measurePolicyEdits(scene: Scene, registry: Service, proxy: ProxyInstance, edits: number): Promise<void> {
-  const { rig, size, record } = scene;
-  const file = join(rig.directory, 'edited.yaml');
-  const services = Object.entries({ registry, 'root proxy': proxy.service });
-  for (let edit = 1; edit <= edits; edit += 1) {
-    writeFileSync(file, buildPolicy(size, edit));
-    const before = services.map(([, { pid }]) => readUsage(pid).cpuSeconds);
-    assert.match(
-      await measure(scene, 'policy edit', () => runXylem(rig, proxy, 'policy', 'set', file, '--timeout', '60s')),
-      /now active/,
-    );
-    await waitUntilIdle(registry);
-    for (const [index, [name, { pid }]] of services.entries())
-      record(`CPU seconds, ${name}, policy edit`, readUsage(pid).cpuSeconds - (before[index] ?? 0));
-  }
 }
 
 /** Each search must return exactly the generated events. */

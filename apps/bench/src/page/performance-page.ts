@@ -4,6 +4,7 @@ import { formatFigure, medianOf } from '../report.ts';
 import type { BenchResult } from '../report.ts';
 import { MAX_STEAL_PERCENT } from '../steal.ts';
 import { HEADLINES, TIE_FACTOR, compareRows, isHigherBetter, listLosses } from './comparisons.ts';
+import { renderGaps } from './gaps.ts';
 import { collectRows, drawTable, nameMachines, renderTables } from './tables.ts';
 
 type Table = BenchResult['tables'][string];
@@ -23,6 +24,7 @@ root proxy whose agents have CPUs of their own, see the reconnect storm.`;
 
 /** The page shows the tables of these benchmarks, and lists the remaining ones by name. */
 const SHOWN = new Set([
+  'paths',
   'throughput',
   'latency',
   'distance',
@@ -71,6 +73,7 @@ const SUMMARY_PAGES = [
   ['Load it again, uncached', 'ms at 40 ms RTT: gallery, after idle'],
 ] as const;
 const WEB_RIVAL = 'nginx over ssh -R';
+const WORST_ROWS = 6;
 
 export function renderPage(results: readonly BenchResult[]): string {
   const shown = results.filter(({ bench }) => SHOWN.has(bench));
@@ -85,7 +88,8 @@ export function renderPage(results: readonly BenchResult[]): string {
     '## Where Xylem loses',
     ...renderLosses(results),
     nameMachines(results, Object.values(TUNNEL_PATHS)),
-    renderTables(shown.map(selectRows)),
+    ...shown.filter(isPaths).flatMap(renderWorstPaths),
+    renderTables(shown.filter((result) => !isPaths(result)).map(selectRows)),
     '## Method',
     METHOD,
     drawTable([['Column', 'Path', 'Setup'], ...tunnels]),
@@ -105,7 +109,26 @@ ${MAX_STEAL_PERCENT} % steal time is not saved.`,
 
 /** Renders all figures of one benchmark. */
 export function renderResult(result: BenchResult): string {
-  return `${renderTables([result])}\n\nMeasured on ${result.date} with ${result.machine}:\n\n${renderSource(result)}`;
+  return `${renderFigures(result)}\n\nMeasured on ${result.date} with ${result.machine}:\n\n${renderSource(result)}`;
+}
+
+export function renderFigures(result: BenchResult): string {
+  return isPaths(result) ? renderGaps(result) : renderTables([result]);
+}
+
+function isPaths({ bench }: BenchResult): boolean {
+  return bench === 'paths';
+}
+
+function renderWorstPaths(result: BenchResult): readonly string[] {
+  const rows = Object.values(result.tables).flatMap((table) => Object.keys(table));
+  return [
+    '## The slowest paths',
+    `Each feature is timed through the CLI, the web UI, the API and the SSH gateway, beside what you would use without Xylem.
+These are the ${WORST_ROWS} largest gaps in each setting. \`npm run bench -- show paths\` prints all ${rows.length} rows.`,
+    renderGaps(result, WORST_ROWS),
+    nameMachines([result], Object.keys(result.tables)),
+  ];
 }
 
 /** Replaces the notes on the method that an earlier benchmark has too with that benchmark's name. */

@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { REPOSITORY } from '@xylem/harness';
 import { Report, saveResult } from '../report.ts';
 import { compareRows, listLosses } from './comparisons.ts';
+import { renderPage, renderResult } from './performance-page.ts';
 import { publishResults, renderPublishedFiles } from './publish.ts';
 
 const TABLE = 'Published port';
@@ -29,6 +30,33 @@ test('losses are counted against the best other tunnel, without ties and baselin
     ['MB/s', '2 of 3', 'up', '100', '200 (wstunnel)'],
     ['ms per dial', '1 of 1', 'warm', '3', '1 (wstunnel)'],
   ]);
+});
+
+test('paths are sorted by their gap, after those that failed, and the page shows the worst of each setting', () => {
+  const level = Array.from({ length: 9 }, (_, index) => [`level ${index}`, { Xylem: [100 - index], ssh: [100] }]);
+  const tables = {
+    '40 ms': {
+      ...Object.fromEntries(level),
+      slow: { Xylem: [900, 300, 200], scp: [100] },
+      endless: { 'Xylem, stopped': [25_000], tar: [1_000] },
+      broken: { 'Xylem, failed': [25_000], tar: [1_000] },
+    },
+    '0 ms': { slow: { Xylem: [50], scp: [10] }, alone: { Xylem: [7] } },
+  };
+  const result = { ...new Report('paths', []).result, about: ['The method of paths.'], tables };
+  const listRows = (text: string): readonly string[] =>
+    text.replaceAll(/ +/g, ' ').match(/^\| [a-z].* \| \d+ ms \|.*/gm) ?? [];
+  assert.deepEqual(listRows(renderResult(result)).slice(0, 6), [
+    '| broken | 40 ms | | failed | 1000 | tar |',
+    '| alone | 0 ms | | 7 | failed | |',
+    '| endless | 40 ms | over 25 | over 25000 | 1000 | tar |',
+    '| slow | 0 ms | 5 | 50 | 10 | scp |',
+    '| slow | 40 ms | 3 | 300 | 100 | scp |',
+    '| level 0 | 40 ms | 1 | 100 | 100 | ssh |',
+  ]);
+  assert.deepEqual(listRows(renderPage([result])), listRows(renderResult(result)).slice(0, 8));
+  assert.match(renderPage([result]), /^- `npm run bench -- paths`: The method of paths\./m);
+  assert.doesNotMatch(renderPage([]), /slowest paths/);
 });
 
 test('a report keeps the results that were not run again, and ignores those in an older format', (context) => {
