@@ -129,8 +129,16 @@ function isDirectory(path: string): boolean {
   }
 }
 
+const common = commonKeys({ opsListen: '127.0.0.1:9101' });
+
 const keys = z.strictObject({
-  ...commonKeys({ opsListen: '127.0.0.1:9101' }),
+  ...common,
+  log: common.log
+    .unwrap()
+    .extend({
+      requests: z.boolean().optional().describe('log each request to a web app, at the level info (default: false)'),
+    })
+    .prefault({}),
   identity: identityKeys(),
   tls: tlsFileKeys(),
   storage: storageKeys(),

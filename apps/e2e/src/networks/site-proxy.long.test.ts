@@ -246,6 +246,7 @@ function testInside() {
     for (const { addresses } of proxies) {
       assert.match(await xylem('audit --json --require-complete', addresses.public), /"instance": ?"attic"/);
       assert.match(await xylem('api /v1/connections', addresses.public), /"proxy": ?"attic",\s*"user": ?"ada"/);
+      assert.match(await xylem('api /v1/app-traffic', addresses.public), /"app": ?"photos\./);
     }
     assert.doesNotMatch(await xylem('users disable ada'), /may not enforce/);
     assert.doesNotMatch(await get('photos', 'ada'), /from/);

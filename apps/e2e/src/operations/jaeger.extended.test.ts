@@ -1,10 +1,17 @@
-/** Reads the traces of membership changes back from Jaeger, through the API that its web UI uses. */
+/** Reads the traces of membership changes and of requests back from Jaeger, through the API that its web UI uses. */
+import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { createServer, get } from 'node:http';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
+import type { TestContext } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { SPAN } from '@xylem/service';
 import { findDownload, freeAddress, guardChild } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
+import { startAppSiteAt } from '../web/app-site.ts';
 import { checkMembershipTraces } from './membership-trace.ts';
 import type { TraceSpan } from './membership-trace.ts';
 
@@ -18,6 +25,9 @@ interface JaegerTrace {
     readonly traceID: string;
     readonly spanID: string;
     readonly operationName: string;
+    /** In microseconds, like `duration`. */
+    readonly startTime: number;
+    readonly duration: number;
     readonly processID: string;
     readonly references: readonly { readonly spanID: string }[];
     readonly tags: Tags;
@@ -38,7 +48,7 @@ function readSpans({ spans, processes }: JaegerTrace): TraceSpan[] {
   }));
 }
 
-test('Jaeger finds a root proxy that joins, is killed or drains as one trace with all three services', async (t) => {
+async function startJaeger(t: TestContext): Promise<Record<'otlp' | 'query', string>> {
   const [otlp, query, queryGrpc] = [await freeAddress(), await freeAddress(), await freeAddress()];
   const config = {
     service: {
@@ -59,7 +69,11 @@ test('Jaeger finds a root proxy that joins, is killed or drains as one trace wit
   guardChild(jaeger);
   t.after(() => jaeger.kill('SIGKILL'));
   await eventually('Jaeger', () => fetch(`http://${query}/api/services`), { retryErrors: true });
+  return { otlp, query };
+}
 
+test('Jaeger finds a root proxy that joins, is killed or drains as one trace with all three services', async (t) => {
+  const { otlp, query } = await startJaeger(t);
   await checkMembershipTraces(t, `http://${otlp}`, async (proxy, change) => {
     const tags = JSON.stringify({ 'xylem.proxy': proxy, 'xylem.change': change });
     const search = new URLSearchParams({ service: 'xylem-registry', operation: SPAN.membershipChange, tags });
@@ -67,4 +81,41 @@ test('Jaeger finds a root proxy that joins, is killed or drains as one trace wit
     const { data } = (await response.json()) as { data: readonly JaegerTrace[] | null };
     return (data ?? []).flatMap(readSpans);
   });
+});
+
+test("Jaeger shows a slow request's time at the app, apart from the dial", async (t) => {
+  const [traceId, caller, slowMs] = ['c'.repeat(32), 'd'.repeat(16), 3_000];
+  const { otlp, query } = await startJaeger(t);
+  const telemetry = { otlpEndpoint: `http://${otlp}` };
+  const findSpans = async (...names: readonly string[]): Promise<JaegerTrace['spans']> => {
+    const fetchSpans = async (): Promise<JaegerTrace['spans']> =>
+      (await (await fetch(`http://${query}/api/traces/${traceId}`)).json()).data?.[0]?.spans ?? [];
+    return eventually(fetchSpans, (spans) => names.every((name) => spans.some((span) => span.operationName === name)));
+  };
+  const app = createServer(async (request, response) => {
+    if (request.url === '/report') await findSpans(SPAN.dial).then(() => sleep(slowMs));
+    response.end(request.headers.traceparent);
+  });
+  await once(app.listen(0, '127.0.0.1'), 'listening');
+  const site = await startAppSiteAt(await freeAddress(), {}, [app.address().port], { telemetry });
+  t.after(() => site.deployment.close().then(() => app.close()));
+  const token = await site.addUser('sam');
+  await site.xylem('apps add wiki.localhost app.berlin:80 --open-to sam');
+  const { addresses } = await site.deployment.startProxy('p2', undefined, {}, { telemetry });
+  await eventually(() => site.xylem('status'), /every site is connected to every live root proxy/);
+
+  const headers = { host: 'wiki.localhost', 'xylem-authorization': `Bearer ${token}` };
+  const request = get(`http://${addresses.public}/report`, {
+    headers: { ...headers, traceparent: `00-${traceId}-${caller}-01` },
+  });
+  const received = await text((await once(request, 'response'))[0]);
+  const spans = await findSpans('GET', SPAN.appWait, SPAN.nodeConnect);
+  const findChild = (parent: string, name: string) =>
+    spans.find(({ references, operationName }) => references[0]?.spanID === parent && operationName === name);
+  const client = findChild(findChild(caller, 'GET').spanID, 'GET');
+  const [dial, wait] = [SPAN.dial, SPAN.appWait].map((name) => findChild(client.spanID, name));
+  t.diagnostic(spans.map(({ operationName, duration }) => `${operationName} ${duration / 1_000} ms`).join(', '));
+  assert.equal(received, `00-${traceId}-${client.spanID}-01`);
+  assert.ok(wait.duration >= slowMs * 1_000, "the wait holds the app's time");
+  assert.ok(dial.duration <= client.duration - slowMs * 1_000, 'the dial holds none of it');
 });

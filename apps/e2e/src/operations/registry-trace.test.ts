@@ -53,7 +53,7 @@ test("logins and other calls continue the caller's trace, hold no secret, and sh
   };
   const summarize = ({ name, attributes, hasFailed }: CollectedSpan): unknown[] => [
     name,
-    attributes['http.response.status_code'] ?? attributes['rpc.response.status_code'],
+    attributes['http.response.status_code'] ?? attributes['rpc.status_code'],
     hasFailed,
   ];
 

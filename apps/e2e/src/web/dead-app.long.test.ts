@@ -81,11 +81,14 @@ test('an app that dies unvisited is a problem on its tile, on Overview, in docto
   await page.getByText('1 app does not answer').waitFor();
   await visit(page, '/apps');
   await page.getByText(/nothing listens on app\.berlin:80/i).waitFor();
+  // `apps add` has sent a test request.
+  await page.getByRole('cell', { name: /^1 request, 0 errors median/ }).waitFor();
 
   await once(app.listen(appPort, '127.0.0.1'), 'listening');
   await eventually(() => notices.join(), /1 app answers again/, LONG_WAIT);
   await tile.getByText('Online').waitFor();
   assert.equal(await countSessions(), sessions, 'neither the checks nor the Apps page count as sessions');
+  assert.match(await site.xylem('apps show wiki.localhost'), /^last 15 minutes: 1 request, 0 errors; median \d/m);
 });
 
 test('a user who is granted only a spare machine sees it as online, and no longer as on request', async () => {

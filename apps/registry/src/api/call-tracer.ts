@@ -4,7 +4,7 @@
  */
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
-import { ATTRIBUTE } from '@xylem/service';
+import { ATTRIBUTE, describeHttpMethod } from '@xylem/service';
 import type { Attributes, CallSpanName, Tracing } from '@xylem/service';
 import { RenewalService } from '@xylem/wire';
 import { RegistryService } from '@xylem/wire/registry';
@@ -18,7 +18,6 @@ const SERVER_FAULTS: ReadonlySet<number> = new Set([
   Status.UNAVAILABLE,
   Status.DATA_LOSS,
 ]);
-const HTTP_METHODS = ['CONNECT', 'DELETE', 'GET', 'HEAD', 'OPTIONS', 'PATCH', 'POST', 'PUT', 'TRACE'] as const;
 
 /** Calls that get a span only if they fail or their caller sends a trace context. */
 const ROUTINE_CALLS: ReadonlySet<string> = new Set(
@@ -84,10 +83,10 @@ export class CallTracer {
     address: string | undefined,
     traceparent: string | undefined,
   ): (response: { readonly status: number; readonly text: string }) => void {
-    const known = HTTP_METHODS.find((each) => each === method);
-    const name = [known ?? 'HTTP', route].join(' ').trimEnd() as CallSpanName;
+    const known = describeHttpMethod(method);
+    const name = [known.name, route].join(' ').trimEnd() as CallSpanName;
     const attributes: Attributes = {
-      [ATTRIBUTE.httpMethod]: known ?? '_OTHER',
+      ...known.attributes,
       [ATTRIBUTE.urlScheme]: 'https',
       ...(route !== undefined && { [ATTRIBUTE.httpRoute]: route }),
       ...(address !== undefined && { [ATTRIBUTE.clientAddress]: address }),

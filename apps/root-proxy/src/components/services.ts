@@ -6,6 +6,8 @@ import type { MethodBinding } from '@xylem/grpc';
 import { RegistryService } from '@xylem/wire/registry';
 import { ClusterAuditSearch } from '../rpc/audit-search.ts';
 import { WebAppProxy } from '../http/apps/apps.ts';
+import { RequestObserver } from '../http/apps/observe/observer.ts';
+import { AppTraffic } from '../rpc/app-traffic.ts';
 import type { PortName } from '../listener/mtls-acceptor.ts';
 import { bindMethods } from '@xylem/proxy/operations/operation';
 import { OPERATIONS } from '../operation-table.ts';
@@ -119,12 +121,18 @@ function buildStatusServices(context: BuildContext, core: TunnelCore, features: 
 
 function buildWebServices(
   { proxy, config, telemetry, recorder, audit }: BuildContext,
-  { link, peers, leaves, dials, security }: TunnelCore,
+  { link, peers, everyProxy, roster, leaves, dials, security }: TunnelCore,
   catalog: ExecutableCatalog,
   findMethod: (path: string) => MethodBinding | undefined,
 ) {
   const { authorizer, sessions, browsers, revoked } = security;
   const onFault = (where: string, cause: unknown): void => recorder.fault('public', { kind: 'handler', where, cause });
+  const observer = new RequestObserver({
+    telemetry,
+    served: authorizer.served,
+    shareLog: new RequestLogSender(leaves),
+    isLogged: config.log.requests === true,
+  });
   const apps = new WebAppProxy({
     audit,
     browsers,
@@ -132,7 +140,7 @@ function buildWebServices(
     sessions,
     authorizer,
     onFault,
-    requestLog: new RequestLogSender(leaves),
+    observer,
     isServedHere: link.isSiteProxy ? (target) => isServedHere(target, leaves, link) : undefined,
     listServerAddresses: () => {
       const { addressStatement = '' } = splitStatement(link.view()?.snapshot().statement ?? '');
@@ -143,6 +151,7 @@ function buildWebServices(
   });
   return {
     apps,
+    appTraffic: new AppTraffic(observer, { peers: everyProxy, roster }),
     browsers,
     signIn: new WebSignIn({ proxy, logIn: (...call) => link.unary(RegistryService.logIn, ...call) }),
     calls: new BrowserRpcBridge({

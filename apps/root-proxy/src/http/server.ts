@@ -312,6 +312,7 @@ export class ProxyHttpServer {
       certificate: this.#clientKeys.get(socket),
       destination: this.#destinations.get(socket),
       isAddressHidden: isProxied && this.#options.forwardedFor?.isBalancer(this.#browsers.get(socket) ?? '') !== true,
+      receivedAt: performance.now(),
     };
     const serve = (): void => void this.#options.apps.serve(exchange, source, isHttps, connection);
     this.#starts.begin(clientNetworkKey(source), serve, exchange.signal);

@@ -6,21 +6,17 @@ import type { peer as wire } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';
 import type { DialRouter } from '../routing/router.ts';
 import type { TrackedConnection } from '@xylem/proxy/routing/types';
-import type { CallablePeers } from '../peers/peers.ts';
 import { callPeers, describeSilentPeers } from '../peers/peers.ts';
-import type { ClusterRoster } from '../registry/roster.ts';
+import { LIST_MS, gatherFromProxies } from './gather.ts';
+import type { OtherProxies } from './gather.ts';
 
-/** Timeout for a peer's list. The response names a peer that times out. */
-const LIST_MS = 1_000;
 const END_MS = 4_000;
 /** Maximum connections in a response. At up to 450 bytes each, the response stays under 4 MiB. */
 const MAX_LISTED_CONNECTIONS = 8_000;
 
-interface LiveConnectionsDeps {
+interface LiveConnectionsDeps extends OtherProxies {
   readonly proxy: string;
   readonly dials: Pick<DialRouter, 'live' | 'end'>;
-  readonly peers: CallablePeers;
-  readonly roster: Pick<ClusterRoster, 'listAbsent'>;
 }
 
 /**
@@ -40,17 +36,13 @@ export class LiveConnections {
   }
 
   async list(user: string): Promise<access.ListConnectionsResponse> {
-    const [others, { connectionGaps }] = await Promise.all([
-      callPeers(this.#deps.peers, PeerService.listConnections, { user }, LIST_MS),
-      this.#deps.roster.listAbsent(Date.now(), LIST_MS),
-    ]);
+    const others = await gatherFromProxies(this.#deps, PeerService.listConnections, { user });
     const answers = [this.own(user), ...others.answers];
     const leftOut = answers.reduce((total, answer) => total + answer.leftOut, 0);
     const all = answers.flatMap(({ connections }) => connections);
     const sorted = all.toSorted((a, b) => Number(a.ageMs - b.ageMs));
-    const gaps = [...(others.silent.length > 0 ? [describeSilentPeers(others.silent)] : []), ...connectionGaps];
-    const omission = `${gaps.join(', and ')}, so some connections may be missing`;
-    return { ...listed(sorted, leftOut), ...(gaps.length > 0 && { omission }) };
+    const omission = `${others.gaps}, so some connections may be missing`;
+    return { ...listed(sorted, leftOut), ...(others.gaps !== '' && { omission }) };
   }
 
   /** Closes a connection on this root proxy. Returns false if it does not exist or the user may not close it. */

@@ -4,6 +4,7 @@
  */
 import { AccessService, selectPage } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
+import type { AppTraffic } from './app-traffic.ts';
 import type { ClusterAuditSearch } from './audit-search.ts';
 import type { DialRouter } from '../routing/router.ts';
 import type { DeploymentOverview } from './overview.ts';
@@ -26,6 +27,7 @@ export interface StatusServices {
   readonly overview: DeploymentOverview;
   readonly machines: MachineDirectory;
   readonly live: LiveConnections;
+  readonly appTraffic: AppTraffic;
   readonly trail: ClusterAuditSearch;
 }
 
@@ -98,6 +100,12 @@ export const STATUS_OPERATIONS: readonly Operation<StatusServices>[] = [
       return {};
     },
   }),
+  operation(AccessService.getAppTraffic, {
+    route: 'GET /v1/app-traffic',
+    caller: 'auditor',
+    refusal: "only administrators and auditors can see the apps' requests",
+    handle: (request, { appTraffic }) => appTraffic.summarize(request),
+  }),
   operation(AccessService.searchAudit, {
     route: 'GET /v1/audit-events',
     caller: 'auditor',
@@ -117,6 +125,10 @@ export const STATUS_OPERATIONS: readonly Operation<StatusServices>[] = [
   operation(PeerService.endConnection, {
     caller: 'root-proxy',
     handle: (request, { live }) => ({ ended: live.endOwn(request) }),
+  }),
+  operation(PeerService.countAppRequests, {
+    caller: 'root-proxy',
+    handle: (request, { appTraffic }) => appTraffic.own(request),
   }),
   operation(PeerService.searchAudit, { caller: 'root-proxy', handle: (request, { trail }) => trail.own(request) }),
 ];

@@ -15,12 +15,14 @@ const SEND_MS = 6_000;
 export function listPeerMethods({
   overview,
   live,
+  appTraffic,
   trail,
-}: Pick<StatusServices, 'overview' | 'live' | 'trail'>): PeerMethods {
+}: Pick<StatusServices, 'overview' | 'live' | 'appTraffic' | 'trail'>): PeerMethods {
   return new Map([
     bind(PeerService.describe, () => ({ status: overview.own() })),
     bind(PeerService.listConnections, ({ user }) => live.own(user)),
     bind(PeerService.endConnection, (request) => ({ ended: live.endOwn(request) })),
+    bind(PeerService.countAppRequests, (request) => appTraffic.own(request)),
     bind(PeerService.searchAudit, (request) => trail.own(request)),
   ]);
 }

@@ -59,6 +59,7 @@ export const HTTP_REQUESTS: readonly string[] = [
   'GET /v1/machines',
   'GET /v1/machines/berlin/a1',
   'GET /v1/machines/berlin/a1/access',
+  'GET /v1/app-traffic',
   'GET /v1/connections',
   'DELETE /v1/connections/1',
   'GET /v1/audit-events',

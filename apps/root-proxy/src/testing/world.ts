@@ -46,6 +46,7 @@ export interface ProxyChanges {
   readonly drain?: ProxyConfig['drain'];
   readonly http?: ProxyConfig['http'];
   readonly limits?: ProxyConfig['limits'];
+  readonly logsRequests?: boolean;
   readonly otlpEndpoint?: string;
   readonly ports?: Partial<Record<'public' | 'peer', number>>;
   /** Address at which the root proxy reaches the registry. Defaults to the registry's own address. */
@@ -188,6 +189,7 @@ export class World {
     const log: ProxyLogLine[] = [];
     const config: ProxyConfig = {
       ...COMMON,
+      log: { ...COMMON.log, requests: changes.logsRequests },
       identity,
       id,
       registries: changes.siteProxy ? [] : [`127.0.0.1:${changes.registryPort ?? this.registryPort}`],

@@ -2,6 +2,8 @@ import { useSignal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
 import { errorMessage, listFirst } from '@xylem/base';
 import { isWildcard } from '@xylem/policy/wildcards';
+import { describeAppTraffic } from '@xylem/status/app-traffic';
+import type { access as wire } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { useEffect } from 'preact/hooks';
@@ -25,12 +27,13 @@ const MAX_NAMED = 6;
 
 interface RowProps {
   readonly row: AppRow;
+  readonly traffic: Query<wire.GetAppTrafficResponse>;
   /** The app that this user has just saved. Its row tests it once. */
   readonly untested: Signal<string | undefined>;
   readonly onEdit: () => void;
 }
 
-export function Row({ row: { host, upstream, title, mayOpen, details }, untested, onEdit }: RowProps) {
+export function Row({ row: { host, upstream, title, mayOpen, details }, traffic, untested, onEdit }: RowProps) {
   const access = useQuery([host, details === undefined], async () => details && call(AdminService.getApp, { host }));
   // Only `access` knows of a rule that keeps every browser out.
   const restricted = access.value.value?.app;
@@ -61,6 +64,9 @@ export function Row({ row: { host, upstream, title, mayOpen, details }, untested
             untested={untested}
           />
         )}
+      </td>
+      <td class="wrap traffic" data-heading="Last 15 minutes">
+        <Traffic host={host} traffic={traffic} />
       </td>
 
       <td class="row-actions">
@@ -108,6 +114,21 @@ function Status({ app, mayOpen, untested }: { app: admin.App; mayOpen: boolean }
           Test now
         </button>
       )}
+    </>
+  );
+}
+
+function Traffic({ host, traffic }: { readonly host: string } & Pick<RowProps, 'traffic'>) {
+  const apps = traffic.value.value?.apps;
+  // Figures that could not be refreshed are no longer those of the last minutes.
+  if (traffic.error.value !== undefined) return <div class="dim">Not available</div>;
+  if (apps === undefined) return <div class="dim">Loading…</div>;
+  const own = apps.find(({ app }) => app === host);
+  const [counts, latency] = describeAppTraffic(own);
+  return (
+    <>
+      <div class={own === undefined ? 'dim' : undefined}>{counts}</div>
+      {latency !== undefined && <small>{latency}</small>}
     </>
   );
 }

@@ -1,4 +1,6 @@
 import { useSignal } from '@preact/signals';
+import { AccessService } from '@xylem/wire/access';
+import { call } from '../calls.ts';
 import { session } from '../session.ts';
 import { openModal } from '../ui/modal.ts';
 import { PagedTable } from '../ui/paged-table.tsx';
@@ -13,6 +15,8 @@ import './apps.css';
 /** Lists all apps for administrators and auditors. Administrators can change and share them. */
 export function AppsScreen() {
   const query = useQuery([], fetchApps);
+  const traffic = useQuery([], () => call(AccessService.getAppTraffic, { app: '' }));
+  const omission = traffic.value.value?.omission;
   const [search, untested] = [useSignal(''), useSignal<string | undefined>(undefined)];
   const text = search.value.trim().toLowerCase();
   const isAdmin = session.value?.isAdmin === true;
@@ -36,6 +40,7 @@ export function AppsScreen() {
   );
   return (
     <Screen title="Web apps" tools={tools}>
+      {omission !== undefined && <p class="remark">The figures are incomplete: {omission}.</p>}
       <QueryResult query={query} what="apps">
         {(apps) => {
           const all = listRows(apps);
@@ -56,10 +61,18 @@ export function AppsScreen() {
               key={text}
               label="Apps"
               kind="paged apps"
-              headings={['App', 'Who may open it', 'Status', { unseen: 'Actions' }]}
+              headings={['App', 'Who may open it', 'Status', 'Last 15 minutes', { unseen: 'Actions' }]}
               items={found}
             >
-              {(row) => <Row key={row.host} row={row} untested={untested} onEdit={() => void edit(row.host)} />}
+              {(row) => (
+                <Row
+                  key={row.host}
+                  row={row}
+                  traffic={traffic}
+                  untested={untested}
+                  onEdit={() => void edit(row.host)}
+                />
+              )}
             </PagedTable>
           );
         }}

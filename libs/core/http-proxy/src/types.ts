@@ -92,6 +92,8 @@ export interface UpstreamTransport {
    * requests that only wait for an answer then fail with that error. `isRetired` must be true from then on.
    */
   readonly outage?: AbortSignal;
+  /** Returns the `performance.now()` at which the server accepted the connection, or undefined until it has. */
+  readonly connectedAt?: (() => number | undefined) | undefined;
   /** Tells the owner whether the connection is idle. The owner may destroy an idle connection to make room. */
   readonly setIdle?: (isIdle: boolean) => void;
 }
@@ -108,6 +110,8 @@ export interface UpstreamRoute {
    * @param expectedDials How many more dials will probably follow soon.
    */
   readonly dial: (expectedDials: number) => Promise<UpstreamTransport>;
+  /** Called each time that the request is handed to a connection, which another request may have dialled. */
+  readonly onSend?: (connection: Pick<UpstreamTransport, 'connectedAt'>) => void;
   readonly tls?: UpstreamTls | undefined;
   /** Whether to use HTTP/2 for all requests. Otherwise only gRPC calls use it. */
   readonly http2?: boolean;

@@ -52,6 +52,7 @@ export type {
   Metrics,
 } from './telemetry/metrics.ts';
 export { createMetrics } from './telemetry/metrics.ts';
+export { describeHttpMethod } from './telemetry/http-method.ts';
 export { NOOP_TRACING } from './telemetry/tracing.ts';
 export { ATTRIBUTE, EVENT, METRIC, SPAN } from './telemetry/names.ts';
 export { serveOps } from './telemetry/ops.ts';

@@ -20,6 +20,7 @@ import { selectSharingClient } from '../../shared/admin/local-admin.ts';
 import { awaitCertificate } from './certificate.ts';
 import { checkApp } from './checks.ts';
 import { createCommandAdder } from './subcommand.ts';
+import { describeTraffic, fetchTraffic } from './traffic.ts';
 import { readHost } from './host-argument.ts';
 import { addHttp2Command, suggestHttp2 } from './http2.ts';
 import { addOpenIdCommand, describeOpenIdClient } from './openid.ts';
@@ -79,7 +80,7 @@ export function addAppsCommand(program: Command, terminal: Terminal): void {
   const put = (registry: Registry, self: Command): Promise<string> => putApp(registry, self, terminal);
   withAppOptions(add('add <host> <node.site:port>', 'add an app, and check its name, certificate and upstream', put));
   add('ls', 'list all apps; to see only those that you may open, run xylem ls', listApps);
-  add('show <host>', 'check an app, and show its options, users and keys', (registry, self) =>
+  add('show <host>', 'check an app, and show its options, users, keys and recent requests', (registry, self) =>
     showApp(registry, self, false),
   );
   withAppOptions(
@@ -272,6 +273,8 @@ async function showApp(registry: Registry, self: Command, mayWait: boolean): Pro
     throw outdatedServerError('--open-to was ignored, but all other changes were made');
   const login =
     selectAdminDirectory(adminFlags(self)) === undefined ? loadClientConfig(connectionFlags(self)) : undefined;
+  // The checks send a request of their own, which would otherwise always be counted.
+  const traffic = self.name() === 'show' ? await fetchTraffic(app.host, login) : undefined;
   const findings = await checkApp(app, root, login);
   if (self.opts<JsonFlag>().json === true)
     return formatJsonOutput({
@@ -280,6 +283,7 @@ async function showApp(registry: Registry, self: Command, mayWait: boolean): Pro
       userCount,
       ...(portUserCount !== undefined && { portUsers, portUserCount }),
       findings,
+      traffic,
     });
   const nobody = `nobody; to add someone: xylem apps set ${quoteShellWord(app.host)} --open-to USER`;
   const lines = [
@@ -294,6 +298,7 @@ async function showApp(registry: Registry, self: Command, mayWait: boolean): Pro
     ...app.keys.map(describeAppKey),
     ...describeOpenIdClient(app.openidClient),
     ...suggestHttp2(app, http2),
+    ...(traffic === undefined ? [] : [describeTraffic(traffic)]),
   ];
   return `${lines.map(escapeUnprintable).join('\n')}\n\n${findings.map(formatFinding).join('')}`;
 }

@@ -11,6 +11,7 @@ import type { WebApp } from '@xylem/policy';
 import type { UserPrincipal } from '@xylem/proxy/auth/principal';
 import type { DialAuthorizer, PublishedDial } from '@xylem/proxy/auth/authorizer';
 import type { AuthorizedPublishedDial, TokenSessions } from '../../auth/token-sessions.ts';
+import { now } from '@xylem/proxy/clock';
 import { HttpStatusError, SecondFactorRequiredError } from '@xylem/proxy/http/http-error';
 import { extractHost, isLoopback } from '@xylem/proxy/net/clients';
 import { needsSecondFactor } from '@xylem/proxy/routing/in-process';
@@ -59,7 +60,7 @@ import {
 import type { AppSignInDeps } from './sign-in.ts';
 import { acceptsCertificates } from '../../published/keys.ts';
 import { chooseAuthMethod, findPublicEntry, hasCredentials } from './auth-method.ts';
-import type { AppRequest, ClientConnection } from './types.ts';
+import type { AppRequest, Arrival, ClientConnection } from './types.ts';
 import { checkSecondFactors } from './route-access.ts';
 import { selectRoute } from './select-route.ts';
 import { dialUpstream } from './upstream-dial.ts';
@@ -67,8 +68,9 @@ import { upstreamTlsFor } from './upstream-tls.ts';
 import type { UpstreamTlsDeps } from './upstream-tls.ts';
 import { KeyAuthenticator, isShareLink } from './key-authenticator.ts';
 import { addManifestCredentials } from './manifest-links.ts';
-import { NO_SHARE, SHARE_WAIT_MS, rewordForShare, watchRequest } from './shares.ts';
-import type { RequestLogSender } from '../../tunnels/request-log.ts';
+import { NO_SHARE, SHARE_WAIT_MS, rewordForShare } from './shares.ts';
+import type { ObservedRequest } from './observe/observed-request.ts';
+import type { RequestObserver } from './observe/observer.ts';
 
 export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
   readonly dials: Pick<DialRouter, 'dial' | 'setPooled'>;
@@ -78,7 +80,7 @@ export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
     'served' | 'mayDial' | 'mfaRequirement' | 'hasMfaRule' | 'epoch' | 'cutsOpenConnections' | 'version'
   >;
   readonly audit: Pick<AuditLog, 'record'>;
-  readonly requestLog: Pick<RequestLogSender, 'add'>;
+  readonly observer: Pick<RequestObserver, 'begin'>;
   /** Set for a site proxy, to which the apps that it leaves to the server are unknown. */
   readonly isServedHere?: ((target: Target) => boolean) | undefined;
   /** Returns the other host names, with or without a port, that are known to be the server's. */
@@ -258,22 +260,22 @@ export class WebAppProxy {
     isTls: boolean,
     connection: ClientConnection = {},
   ): Promise<void> {
+    const [host, scheme] = [normalizeHost(exchange.headers.host ?? ''), chooseScheme(source, isTls)];
+    const { receivedAt = now() } = connection;
+    const isLeave = exchange.target === APP_LEAVE_PATH;
+    let isVacant = this.#isVacantShare(host);
+    if (isVacant && !isLeave) {
+      await this.#deps.authorizer.served.shares.awaitStart(host, SHARE_WAIT_MS);
+      isVacant = this.#isVacantShare(host);
+    }
+    const observed = this.#deps.observer.begin({ exchange, host, scheme, source, receivedAt });
     let request: AppRequest | undefined;
     let client: AppClient | undefined;
-    const [host, { shares }] = [normalizeHost(exchange.headers.host ?? ''), this.#deps.authorizer.served];
-    const isLeave = exchange.target === APP_LEAVE_PATH;
-    if (!isLeave && this.#isVacantShare(host)) await shares.awaitStart(host, SHARE_WAIT_MS);
-    if (!isLeave && this.#isVacantShare(host)) return exchange.fail(explainToBrowser(exchange, NO_SHARE));
-    const site = shares.byHost.get(host)?.leaf;
-    if (site !== undefined) {
-      const describeVisitor = () => ({ user: client?.user ?? '', admittedBy: (client && request?.authMethod) ?? '' });
-      watchRequest(exchange, describeVisitor, (logged) => this.#deps.requestLog.add(site, logged));
-    }
     try {
+      if (isVacant && !isLeave) return exchange.fail(explainToBrowser(exchange, NO_SHARE));
       // The browser may still hold the pages of a share that has ended.
-      if (this.#isVacantShare(host))
-        return await serveLeave({ exchange, scheme: chooseScheme(source, isTls), path: APP_LEAVE_PATH }, this.#deps);
-      request = this.#resolve(exchange, source, isTls, connection);
+      if (isVacant) return await serveLeave({ exchange, scheme, path: APP_LEAVE_PATH }, this.#deps);
+      request = this.#resolve(observed.arrival, connection);
       this.#keys.assertSource(request, request.publications[0]?.sources);
       const preflight = preflightHeaders(request);
       if (preflight !== undefined) {
@@ -288,14 +290,19 @@ export class WebAppProxy {
         return await this.#keys.serveShareLink(request, home, hasSignIn && (await this.#isMember(request)));
       }
       client = await this.#identify(request);
+      observed.identified(client.user, request.authMethod);
       if (client.owner !== undefined && hasOtherOwner(request, client.owner))
         return await this.#handOver(request, client.owner);
       if (exchange instanceof Http2Exchange) {
-        if (needsHttp1(exchange, this.#protocolSettings(request.host))) return exchange.requireHttp1();
+        if (needsHttp1(exchange, this.#protocolSettings(request.host))) {
+          observed.ignore();
+          return exchange.requireHttp1();
+        }
         exchange.owner = client.user;
       }
-      await this.#forwarder.forward(exchange, this.#route(request, client));
+      await this.#forwarder.forward(exchange, this.#route(request, client, observed));
     } catch (error) {
+      observed.failed(error);
       const failure =
         request?.authMethod === 'sign-in' && needsSecondFactor(error)
           ? secondFactorRequired(request, this.#deps, error.message)
@@ -306,6 +313,8 @@ export class WebAppProxy {
         return await sendUnregisteringWorker(request).catch(fail);
       if (!(failure instanceof SignInPromptError)) return fail();
       await sendPage(exchange, failure.status, failure.page, Object.entries(failure.headers)).catch(fail);
+    } finally {
+      observed.end();
     }
   }
 
@@ -325,8 +334,7 @@ export class WebAppProxy {
       : undefined;
   }
 
-  #resolve(exchange: HttpExchange, source: string, isTls: boolean, connection: ClientConnection): AppRequest {
-    const host = normalizeHost(exchange.headers.host ?? '');
+  #resolve({ exchange, host, scheme, source }: Arrival, connection: ClientConnection): AppRequest {
     const published = this.#publishedAt(host);
     const { app, key } = this.#deps.authorizer.served.findApp(host) ?? { app: published, key: host };
     if (this.#deps.authorizer.version === undefined)
@@ -336,7 +344,6 @@ export class WebAppProxy {
     if (app === undefined || !this.isApp(host) || published?.passthrough === true)
       throw new HttpStatusError(421, 'There is no app with this host name.');
     const clientAddress = extractHost(source);
-    const scheme = chooseScheme(source, isTls);
     const rest = exchange.target.replace(ABSOLUTE_FORM, '');
     const path = rest.startsWith('/') || exchange.target === '*' ? rest : `/${rest}`;
     const publications = this.#deps.authorizer.served.publicationsAt(host);
@@ -455,9 +462,9 @@ export class WebAppProxy {
     return { user, assertion, id, owner: session.owner, notAfterMs, grant, authorizeDial };
   }
 
-  #route(request: AppRequest, client: AppClient): UpstreamRoute {
+  #route(request: AppRequest, client: AppClient, observed: ObservedRequest): UpstreamRoute {
     const { exchange, app, host, key, source } = request;
-    const traceparent = String(exchange.headers['traceparent'] ?? '');
+    const traceparent = observed.forwarding(request);
     const owners = this.#findCookieOwners(request, client);
     return {
       poolKey: `${host} ${key} ${this.#digest(app)} ${client.id} ${client.grant?.id ?? ''}`,
@@ -472,17 +479,20 @@ export class WebAppProxy {
           closeAtLoginExpiry(transport.stream, undefined, client.notAfterMs + GRACE_MS);
         return transport;
       },
+      onSend: (connection) => observed.sent(connection),
       tls: upstreamTlsFor(request, this.#deps),
       http2: app.options?.protocol === 'http2',
       target: request.path,
       editBody: (head, body) => addManifestCredentials(request, head, body),
       editRequest: (fields, section) => {
         if (section !== 'headers') return removeProxyFields(fields, request);
-        return buildAppRequestHeaders(owners ? removeForeignCookies(fields, owners) : fields, request, client);
+        const traced = observed.propagate(fields);
+        return buildAppRequestHeaders(owners ? removeForeignCookies(traced, owners) : traced, request, client);
       },
       editRetry: (sent, status) => respellDestination(sent, status, request),
       editResponse: (fields, section, status) => {
         if (section !== 'headers') return buildClientResponseFields(fields, request);
+        observed.answered(status);
         if (asksForConnectionLogin(status, fields)) this.#connectionBound.set(host, true);
         const headers = buildClientResponseHeaders(fields, status, request);
         const ownership = client.owner === undefined ? [] : noteOwnership(request, client.owner);

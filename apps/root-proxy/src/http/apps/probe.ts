@@ -49,7 +49,9 @@ export function probeApp(
     signal: cancel.signal,
     inform: () => undefined,
     discardBody: () => undefined,
-    respond: async ({ status }, body) => {
+    respond: async (head, body) => {
+      exchange.onResponse?.(head);
+      const { status } = head;
       known = { status, outcome: '', text: '' };
       const chunks = HOST_REFUSALS.has(status) ? (body?.chunks ?? null) : null;
       finish({ ...known, text: await readBody(chunks, MAX_REFUSAL_BYTES).then(String, () => '') });
@@ -57,6 +59,7 @@ export function probeApp(
       throw new Error('the page is not needed');
     },
     fail: ({ status, text, headers: fields }) => {
+      exchange.onResponse?.({ status, headers: fields });
       const [, outcome = 'unavailable'] = fields.find(([name]) => name === 'Xylem-Outcome') ?? [];
       finish({ status, outcome, text: text.trim() });
     },

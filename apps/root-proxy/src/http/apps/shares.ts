@@ -1,12 +1,10 @@
 /** What distinguishes a share from other apps: its requests are reported to its owner, and its errors address visitors. */
 import { SHARE_LINK_PATH } from '@xylem/api';
-import { headerValues } from '@xylem/http-proxy';
-import type { HttpExchange, ResponseHead } from '@xylem/http-proxy';
-import { now } from '@xylem/proxy/clock';
 import type { tunnel as wire } from '@xylem/wire';
 import { RETRY_SOON } from './failures.ts';
 import { APP_LEAVE_PATH, APP_SIGN_IN_PATH } from './sign-in.ts';
 import type { AppFailure } from './failures.ts';
+import type { ObservedRequest } from './observe/observed-request.ts';
 
 /** How long a request waits for the announcement of a share that may just have started. */
 export const SHARE_WAIT_MS = 1_000;
@@ -43,25 +41,11 @@ export function rewordForShare(failure: AppFailure, port: number): AppFailure {
   return { ...failure, text: `${text}\n`, isForVisitors: true };
 }
 
-/**
- * Calls `log` once: when the response begins, or when the visitor leaves before that.
- *
- * @param describeVisitor Returns what is known about the visitor at that time.
- */
-export function watchRequest(
-  exchange: Pick<HttpExchange, 'method' | 'target' | 'signal' | 'onResponse'>,
-  describeVisitor: () => Pick<wire.LoggedRequest, 'user' | 'admittedBy'>,
-  log: (request: wire.LoggedRequest) => void,
-): void {
-  const startedAt = now();
+/** Returns what the share's owner is told about a request, or undefined for a step of a successful sign-in. */
+export function describeForOwner(request: ObservedRequest): wire.LoggedRequest | undefined {
+  const { exchange, status, cause, user, admittedBy, firstByteMs } = request;
+  if (SIGN_IN_TARGETS.has(exchange.target) && status < 400) return undefined;
   const [path = ''] = exchange.target.slice(0, MAX_LOGGED_CHARACTERS).split('?', 1);
-  exchange.onResponse = ({ status, headers }: Pick<ResponseHead, 'status' | 'headers'>): void => {
-    exchange.onResponse = undefined;
-    // The steps of a successful sign-in never reach the owner's server.
-    if (SIGN_IN_TARGETS.has(exchange.target) && status < 400) return;
-    const method = exchange.method.slice(0, MAX_LOGGED_CHARACTERS);
-    const cause = headerValues(headers, 'xylem-outcome')[0]?.slice(0, MAX_LOGGED_CHARACTERS) ?? '';
-    log({ ...describeVisitor(), method, path, status, durationMs: Math.round(now() - startedAt), cause });
-  };
-  exchange.signal.addEventListener('abort', () => exchange.onResponse?.({ status: 0, headers: [] }));
+  const method = exchange.method.slice(0, MAX_LOGGED_CHARACTERS);
+  return { user, admittedBy, method, path, status, durationMs: Math.round(firstByteMs), cause };
 }

@@ -12,6 +12,8 @@ export interface ClientConnection {
   readonly destination?: string | undefined;
   /** Whether the request came through a proxy that is not a listed balancer. */
   readonly isAddressHidden?: boolean;
+  /** When the request arrived, by `now()`. It may have waited for its turn since. */
+  readonly receivedAt?: number;
 }
 
 export interface AppRequest {
@@ -40,4 +42,10 @@ export interface AppRequest {
   readonly verifiedAddress: string | undefined;
   /** The hash of the public key of the certificate that the client presented for this host. */
   readonly certificate: string | undefined;
+}
+
+/** What is known about a request before its app is looked up. */
+export interface Arrival extends Pick<AppRequest, 'exchange' | 'host' | 'scheme' | 'source'> {
+  /** By `now()`. */
+  readonly receivedAt: number;
 }

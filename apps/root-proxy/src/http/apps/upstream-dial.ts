@@ -3,6 +3,7 @@ import { MAX_EARLY_DATA_BYTES, createDuplexPair } from '@xylem/connection';
 import { ForwardingError, UpstreamDialError } from '@xylem/http-proxy';
 import type { UpstreamTransport } from '@xylem/http-proxy';
 import { removeRouteAliases } from '@xylem/policy';
+import { now } from '@xylem/proxy/clock';
 import { NotConnectedError, carryOnPair } from '@xylem/proxy/routing/in-process';
 import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 import type { carry } from '@xylem/wire';
@@ -26,11 +27,13 @@ export function dialUpstream(
   const [near, stream] = createDuplexPair();
   const { promise, resolve, reject } = Promise.withResolvers<UpstreamTransport>();
   let open: OpenConnection | undefined;
+  let connectedAt: number | undefined;
   let onEvicted: (() => void) | undefined;
   const outage = new AbortController();
   const transport: UpstreamTransport = {
     stream,
     outage: outage.signal,
+    connectedAt: () => connectedAt,
     mayStayIdle: () => open?.lane.isOpen === true && open.tunnel?.allowsIdle === true,
     isRetired: () => outage.signal.aborted || open?.isRetired === true,
     setIdle: (isIdle) => {
@@ -52,6 +55,7 @@ export function dialUpstream(
       return reject(error);
     }
     open = answer.connection;
+    connectedAt = now();
     open.onOutage = (detail) => outage.abort(tunnelLostError(detail));
     onGranted(open.dial.grant);
     const onDenied = (_detail: string, reason: string): void => {

@@ -14,6 +14,7 @@ export const ROOT_PROXY_ROUTES: readonly JsonRoute[] = [
   { route: 'GET /v1/machines/{leaf}/{agent}/access', path: `${ACCESS}/CheckMachineAccess` },
   { route: 'GET /v1/connections', path: `${ACCESS}/ListConnections` },
   { route: 'DELETE /v1/connections/{id}', path: `${ACCESS}/EndConnection` },
+  { route: 'GET /v1/app-traffic', path: `${ACCESS}/GetAppTraffic` },
   { route: 'GET /v1/audit-events', path: `${ACCESS}/SearchAudit` },
   { route: 'GET /v1/agent-upgrades', path: `${UPGRADE}/DescribeAgents` },
   { route: 'POST /v1/agent-upgrades', path: `${UPGRADE}/DeliverOrder` },

@@ -26,6 +26,7 @@ export class Http1UpstreamClient {
     for (;;) {
       const pool = this.#poolOf(route);
       const connection = await pool.acquire(route, request, need);
+      route.onSend?.(connection.transport);
       const reader = new ResponseReader(connection.stream);
       // A browser also repeats a request if the server closes a connection just as it is reused. In place of an extra
       // connection, the browser would have reused one.

@@ -36,6 +36,7 @@ interface Connection {
   readonly transport: Duplex;
   readonly isRetired: UpstreamTransport['isRetired'];
   readonly outage: UpstreamTransport['outage'];
+  readonly connectedAt: UpstreamTransport['connectedAt'];
   readonly streams: Set<ClientHttp2Stream>;
   /** The last stream that the server may have processed, which a GOAWAY tells. */
   lastStream: number;
@@ -106,6 +107,7 @@ export class Http2UpstreamClient {
     try {
       const connection = await shared.ready;
       session = connection.session;
+      route.onSend?.(connection);
       const response = await exchange(connection, route, request, this.#unread);
       return { ...response, release: () => response.release().finally(leave) };
     } catch (error) {
@@ -164,7 +166,7 @@ export class Http2UpstreamClient {
 
 async function openSession(route: UpstreamRoute): Promise<Connection> {
   const { stream, transport } = await connectUpstream(route, 'h2');
-  const { isRetired, outage } = transport;
+  const { isRetired, outage, connectedAt } = transport;
   const settings = { ...HTTP2_SESSION_OPTIONS.settings, enablePush: false };
   const options = { ...HTTP2_SESSION_OPTIONS, settings, maxSessionMemory: SESSION_MEMORY_MB };
   // The URL is a placeholder: the connection is already open, and each request sets its own `:authority`.
@@ -174,6 +176,7 @@ async function openSession(route: UpstreamRoute): Promise<Connection> {
     transport: stream,
     isRetired,
     outage,
+    connectedAt,
     streams: new Set(),
     lastStream: Infinity,
   };

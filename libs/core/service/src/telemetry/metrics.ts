@@ -26,6 +26,13 @@ export interface LabelledHistogram<Label extends string> {
   record(labels: MetricLabels<Label>, value: number): void;
 }
 
+/**
+ * Decides at each scrape whether a series is kept.
+ *
+ * @param isFull Whether the metric has reached DYNAMIC_SERIES_LIMIT.
+ */
+type SeriesFilter<Label extends string> = (labels: MetricLabels<Label>, isFull: boolean) => boolean;
+
 export interface Sample<Label extends string> {
   /** A service may omit a label that does not apply to it. */
   readonly labels: Partial<MetricLabels<Label>>;
@@ -44,12 +51,14 @@ export interface Metrics {
   labelledCounter<Label extends string>(
     definition: MetricDefinition<Label>,
     initial?: readonly MetricLabels<Label>[],
+    keep?: SeriesFilter<Label>,
   ): LabelledCounter<Label>;
   histogram(definition: MetricDefinition<never>): Histogram;
   /** @param initial Series that are reported as empty before their first use. */
   labelledHistogram<Label extends string>(
     definition: MetricDefinition<Label>,
     initial?: readonly MetricLabels<Label>[],
+    keep?: SeriesFilter<Label>,
   ): LabelledHistogram<Label>;
   /** Registers a metric whose value is read at each scrape: a number, or samples if the metric has labels. */
   observe<Label extends string>(
@@ -63,8 +72,7 @@ export interface Metrics {
 /** Maximum number of series per observed metric (about 60 bytes each). The rest are summed under `other`. */
 export const SERIES_LIMIT = 10_000;
 /**
- * Maximum number of series per labelled counter or histogram. Series are never removed, and label values beyond the
- * limit are counted under `other`.
+ * Maximum number of series per labelled counter or histogram. Label values beyond the limit are counted under `other`.
  */
 export const DYNAMIC_SERIES_LIMIT = 200;
 const OVERFLOW = 'other';
@@ -104,14 +112,15 @@ class PlainMetrics implements Metrics {
   labelledCounter<Label extends string>(
     definition: MetricDefinition<Label>,
     initial: readonly MetricLabels<Label>[] = [],
+    keep?: SeriesFilter<Label>,
   ): LabelledCounter<Label> {
-    const series = new SeriesSet(definition.labels, initial, () => ({ total: 0 }));
+    const series = new SeriesSet(definition.labels, initial, () => ({ total: 0 }), keep);
     this.#add(definition, (name) => series.all().map(({ labels, state }) => line(name, labels, state.total)));
     return { add: (labels, amount = 1) => void (series.get(labels).total += amount) };
   }
 
   histogram(definition: MetricDefinition<never>): Histogram {
-    const buckets = new Buckets();
+    const buckets = new Buckets(definition.bounds);
     this.#add(definition, (name) => buckets.lines(name, {}));
     return buckets;
   }
@@ -119,8 +128,9 @@ class PlainMetrics implements Metrics {
   labelledHistogram<Label extends string>(
     definition: MetricDefinition<Label>,
     initial: readonly MetricLabels<Label>[] = [],
+    keep?: SeriesFilter<Label>,
   ): LabelledHistogram<Label> {
-    const series = new SeriesSet(definition.labels, initial, () => new Buckets());
+    const series = new SeriesSet(definition.labels, initial, () => new Buckets(definition.bounds), keep);
     this.#add(definition, (name) => series.all().flatMap(({ labels, state }) => state.lines(name, labels)));
     return { record: (labels, value) => series.get(labels).record(value) };
   }
@@ -157,13 +167,19 @@ class PlainMetrics implements Metrics {
 
 /** One series of a histogram. */
 class Buckets implements Histogram {
+  readonly #bounds: readonly number[];
   /** Values per bucket, not cumulative; the last bucket has no upper bound. */
-  readonly #counts = [...SECONDS_BUCKETS, Infinity].map(() => 0);
+  readonly #counts: number[];
   #sum = 0;
 
+  constructor(bounds: readonly number[] = SECONDS_BUCKETS) {
+    this.#bounds = bounds;
+    this.#counts = [...bounds, Infinity].map(() => 0);
+  }
+
   record(value: number): void {
-    const bucket = SECONDS_BUCKETS.findIndex((bound) => value <= bound);
-    const index = bucket === -1 ? SECONDS_BUCKETS.length : bucket;
+    const bucket = this.#bounds.findIndex((bound) => value <= bound);
+    const index = bucket === -1 ? this.#bounds.length : bucket;
     this.#counts[index] = (this.#counts[index] ?? 0) + 1;
     this.#sum += value;
   }
@@ -172,7 +188,7 @@ class Buckets implements Histogram {
     let count = 0;
     const buckets = this.#counts.map((own, index) => {
       count += own;
-      return line(`${name}_bucket`, { ...labels, le: `${SECONDS_BUCKETS[index] ?? '+Inf'}` }, count);
+      return line(`${name}_bucket`, { ...labels, le: `${this.#bounds[index] ?? '+Inf'}` }, count);
     });
     return [...buckets, line(`${name}_sum`, labels, this.#sum), line(`${name}_count`, labels, count)];
   }
@@ -187,9 +203,16 @@ interface Series<State> {
 class SeriesSet<Label extends string, State> {
   readonly #names: readonly Label[];
   readonly #create: () => State;
+  readonly #keep: SeriesFilter<Label> | undefined;
   readonly #series = new Map<string, Series<State>>();
 
-  constructor(names: readonly Label[], initial: readonly MetricLabels<Label>[], create: () => State) {
+  constructor(
+    names: readonly Label[],
+    initial: readonly MetricLabels<Label>[],
+    create: () => State,
+    keep?: SeriesFilter<Label>,
+  ) {
+    this.#keep = keep;
     this.#names = names;
     this.#create = create;
     for (const labels of initial) this.get(labels);
@@ -202,6 +225,10 @@ class SeriesSet<Label extends string, State> {
   }
 
   all(): readonly Series<State>[] {
+    const isFull = this.#series.size >= DYNAMIC_SERIES_LIMIT;
+    const overflow = this.#names.map(() => OVERFLOW).join('\0');
+    for (const [key, { labels }] of this.#series)
+      if (key !== overflow && this.#keep?.(labels, isFull) === false) this.#series.delete(key);
     return [...this.#series.values()];
   }
 

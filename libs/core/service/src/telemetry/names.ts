@@ -12,6 +12,8 @@ export interface MetricDefinition<Label extends string = string> {
   readonly kind: 'counter' | 'gauge' | 'histogram';
   readonly help: string;
   readonly labels: readonly Label[];
+  /** The upper bounds of a histogram's buckets, if they differ from the default. */
+  readonly bounds?: readonly number[];
 }
 
 function metric<const Label extends string = never>(
@@ -123,6 +125,22 @@ export const METRIC = {
     'xylem.front_door.answers',
     'Total HTTP CONNECT proxy responses, by status code, or by cause for requests rejected before authentication.',
     ['status'],
+  ),
+  appRequestSeconds: {
+    ...metric(
+      'histogram',
+      'xylem.app.request_seconds',
+      'Time from the arrival of a request for an app until the first byte of its response, in seconds.',
+      ['app'],
+    ),
+    // The bounds that OpenTelemetry advises for HTTP.
+    bounds: [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10],
+  },
+  appRequestErrors: metric(
+    'counter',
+    'xylem.app.request_errors',
+    'Total requests for an app that got a status of 500 or above, or whose response was cut off.',
+    ['app'],
   ),
   heldBackSeconds: metric(
     'counter',
@@ -631,6 +649,8 @@ export const EVENT = {
   publishOpened: 'publish.opened',
   /** A root proxy could not listen on a published port. */
   publishFailed: 'publish.failed',
+  /** A request to a web app has ended. Logged only with `log.requests`. */
+  appRequest: 'app.request',
   /** A request to a web app failed with 502, 503 or 504, or its response was cut off. `cause` and `detail` say why. */
   appRequestFailed: 'app.request_failed',
   /** A file in `downloads.dir` is damaged, unreadable or for another platform, and is not offered. `detail` says why. */

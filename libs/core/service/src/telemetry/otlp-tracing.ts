@@ -4,6 +4,7 @@ import {
   ROOT_CONTEXT,
   SpanKind,
   SpanStatusCode,
+  createContextKey,
   defaultTextMapGetter,
   defaultTextMapSetter,
   diag,
@@ -40,6 +41,8 @@ const BATCH_SPANS = 512;
 const EXPORT_DELAY_MS = 1_000;
 const EXPORT_TIMEOUT_MS = 5_000;
 const PROPAGATOR = new W3CTraceContextPropagator();
+const IS_UNTRUSTED = createContextKey('xylem: the parent is untrusted');
+const UNTRUSTED_CONTEXT = ROOT_CONTEXT.setValue(IS_UNTRUSTED, true);
 
 export interface OtlpTracingOptions {
   readonly settings: TracingSettings;
@@ -68,12 +71,11 @@ export function createTracing(options: OtlpTracingOptions): Tracing {
   const tracer = provider.getTracer('xylem');
   return {
     isEnabled: true,
-    startSpan(
-      name,
-      { traceparent = '', traceId, kind = 'internal', attributes = {}, startedMsAgo = 0 }: SpanOptions = {},
-    ): SpanHandle {
+    startSpan(name, spanOptions: SpanOptions = {}): SpanHandle {
+      const { traceparent = '', traceId, kind = 'internal', attributes = {}, startedMsAgo = 0 } = spanOptions;
       chosenTraceId = traceId;
-      const parent = PROPAGATOR.extract(ROOT_CONTEXT, { [TRACE_PARENT_HEADER]: traceparent }, defaultTextMapGetter);
+      const context = spanOptions.isParentUntrusted === true ? UNTRUSTED_CONTEXT : ROOT_CONTEXT;
+      const parent = PROPAGATOR.extract(context, { [TRACE_PARENT_HEADER]: traceparent }, defaultTextMapGetter);
       // Given a start time, the SDK measures whole milliseconds, and Jaeger warns about a span that lasts 0 ms.
       const start = startedMsAgo > 0 && { startTime: Date.now() - startedMsAgo };
       const span = tracer.startSpan(name, { kind: KINDS[kind], attributes, ...start }, parent);
@@ -128,12 +130,21 @@ function createProvider({ settings, resource }: OtlpTracingOptions, idGenerator:
 }
 
 function createSampler({ sampler, ratio }: TracingSettings): Sampler {
-  const root = sampler.endsWith('always_on')
+  const root: Sampler = sampler.endsWith('always_on')
     ? new AlwaysOnSampler()
     : sampler.endsWith('always_off')
       ? new AlwaysOffSampler()
       : new TraceIdRatioBasedSampler(ratio);
-  return sampler.startsWith('parentbased_') ? new ParentBasedSampler({ root }) : root;
+  if (!sampler.startsWith('parentbased_')) return root;
+  const [parentBased, random]: [Sampler, IdGenerator] = [new ParentBasedSampler({ root }), new RandomIdGenerator()];
+  return {
+    // An untrusted caller chooses the trace ID too, from which a ratio is decided.
+    shouldSample: (context, traceId, ...rest) =>
+      context.getValue(IS_UNTRUSTED) === true
+        ? root.shouldSample(context, random.generateTraceId(), ...rest)
+        : parentBased.shouldSample(context, traceId, ...rest),
+    toString: () => parentBased.toString(),
+  };
 }
 
 /** Describes an export error. An error that combines several connection attempts has only a code and no message. */

@@ -1,4 +1,4 @@
-/** The names of spans and their attributes. Searches depend on them: add to them, never rename or remove. */
+/** The names of spans and their attributes. Searches depend on them, so rename one only when OpenTelemetry does. */
 
 export const SPAN = {
   /** A dial by the CLI, from connecting to a root proxy until the outcome is known, including retries. */
@@ -12,6 +12,8 @@ export const SPAN = {
    * closes.
    */
   connection: 'xylem.connection',
+  /** A request's wait for an app, from when it has a connection until the head of the response arrives. */
+  appWait: 'xylem.app.wait',
   /** A registry sees that a root proxy has joined, begun to drain, left or been lost. */
   membershipChange: 'xylem.membership.change',
   /** A root proxy sends the changed member list to its agents. */
@@ -42,11 +44,15 @@ export const ATTRIBUTE = {
   user: 'user.id',
   rpcSystem: 'rpc.system.name',
   rpcMethod: 'rpc.method',
-  rpcStatus: 'rpc.response.status_code',
+  rpcStatus: 'rpc.status_code',
   httpMethod: 'http.request.method',
+  httpOriginalMethod: 'http.request.method_original',
   httpRoute: 'http.route',
   httpStatus: 'http.response.status_code',
   urlScheme: 'url.scheme',
+  urlPath: 'url.path',
+  urlFull: 'url.full',
+  userAgent: 'user_agent.original',
   // Xylem-specific attributes.
   /** What happened to a root proxy: `joined`, `draining`, `left` or `lost`. */
   change: 'xylem.change',
@@ -56,6 +62,8 @@ export const ATTRIBUTE = {
   gossip: 'xylem.gossip',
   /** The number of tunnels at a root proxy, including those of agents that the trace leaves out. */
   tunnels: 'xylem.tunnels',
+  /** The configured name of an app, as in the label `app` of its metrics. */
+  app: 'xylem.app',
   leaf: 'xylem.leaf',
   agent: 'xylem.agent',
   proxy: 'xylem.proxy',

@@ -117,6 +117,24 @@ describe('tracing', () => {
       assert.ok(attributes.includes(wanted), `${wanted} is not in ${attributes.join()}`);
   });
 
+  it("samples as configured, whatever an untrusted caller's flag and trace ID", async (t) => {
+    t.after(() => ['OTEL_TRACES_SAMPLER', 'OTEL_TRACES_SAMPLER_ARG'].forEach((name) => delete process.env[name]));
+    for (const [sampler, sent, isParentUntrusted, expected] of [
+      ['parentbased_always_off', '01', true, ['00']],
+      ['parentbased_always_off', '01', false, ['01']],
+      ['parentbased_always_on', '00', true, ['01']],
+      ['parentbased_always_on', '00', false, ['00']],
+      ['parentbased_traceidratio', '01', true, ['00', '01']],
+    ] as const) {
+      Object.assign(process.env, { OTEL_TRACES_SAMPLER: sampler, OTEL_TRACES_SAMPLER_ARG: '0.5' });
+      const { tracing, shutdown } = await start('root-proxy', endpoint);
+      const options = { traceparent: `00-${'a'.repeat(32)}-${'b'.repeat(16)}-${sent}`, isParentUntrusted };
+      const flags = Array.from({ length: 64 }, () => tracing.startSpan('GET', options).traceparent.slice(-2));
+      assert.deepEqual([...new Set(flags)].sort(), expected, sampler);
+      await shutdown();
+    }
+  });
+
   it('starts a new trace for a malformed trace context', async () => {
     const { tracing, shutdown } = await start('root-proxy', endpoint);
     assert.match(

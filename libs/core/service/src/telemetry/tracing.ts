@@ -6,6 +6,8 @@ export type Attributes = Readonly<Partial<Record<AttributeName, AttributeValue>>
 export interface SpanOptions {
   /** W3C trace context received from the caller. A new trace is started if it is empty or undefined. */
   readonly traceparent?: string | undefined;
+  /** Whether anyone could have sent `traceparent`. The span then joins that trace, but is sampled like a new one. */
+  readonly isParentUntrusted?: boolean;
   /** The ID of the new trace, as 32 hexadecimal digits, if `traceparent` is absent. Random by default. */
   readonly traceId?: string;
   readonly kind?: 'internal' | 'server' | 'client';

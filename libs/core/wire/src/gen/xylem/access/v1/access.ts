@@ -739,6 +739,32 @@ export interface MachineUser {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface GetAppTrafficRequest {
+  /** Selects one app, by its name in the response. Empty selects all of them. */
+  app: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface GetAppTrafficResponse {
+  /** Sorted by name. An app without recent requests is left out. */
+  apps: AppTraffic[];
+  /** Names the root proxies whose requests are missing. Absent if all responded. */
+  omission?: string | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AppTraffic {
+  /** The host name or wildcard of an app or a published host. `(shares)` stands for all shares, and `(unknown)` for other hosts. */
+  app: string;
+  requests: number;
+  /** The requests that got a status of 500 or above, or whose response was cut off. */
+  errors: number;
+  /** The median and the 95th percentile of the time to the first byte of the response, accurate to a tenth or to 1 ms. */
+  medianMs: number;
+  p95Ms: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface ListConnectionsRequest {
   /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns as many as fit in one response. */
   pageSize?:
@@ -7155,6 +7181,279 @@ export const MachineUser: MessageFns<MachineUser> = {
   },
 };
 
+function createBaseGetAppTrafficRequest(): GetAppTrafficRequest {
+  return { app: "", _unknownFields: {} };
+}
+
+export const GetAppTrafficRequest: MessageFns<GetAppTrafficRequest> = {
+  encode(message: GetAppTrafficRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.app !== "") {
+      writer.uint32(10).string(message.app);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetAppTrafficRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetAppTrafficRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.app = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<GetAppTrafficRequest>, I>>(base?: I): GetAppTrafficRequest {
+    return GetAppTrafficRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<GetAppTrafficRequest>, I>>(object: I): GetAppTrafficRequest {
+    const message = createBaseGetAppTrafficRequest();
+    message.app = object.app ?? "";
+    return message;
+  },
+};
+
+function createBaseGetAppTrafficResponse(): GetAppTrafficResponse {
+  return { apps: [], omission: undefined, _unknownFields: {} };
+}
+
+export const GetAppTrafficResponse: MessageFns<GetAppTrafficResponse> = {
+  encode(message: GetAppTrafficResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.apps) {
+      AppTraffic.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.omission !== undefined) {
+      writer.uint32(18).string(message.omission);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetAppTrafficResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetAppTrafficResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.apps.push(AppTraffic.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.omission = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<GetAppTrafficResponse>, I>>(base?: I): GetAppTrafficResponse {
+    return GetAppTrafficResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<GetAppTrafficResponse>, I>>(object: I): GetAppTrafficResponse {
+    const message = createBaseGetAppTrafficResponse();
+    message.apps = object.apps?.map((e) => AppTraffic.fromPartial(e)) || [];
+    message.omission = object.omission ?? undefined;
+    return message;
+  },
+};
+
+function createBaseAppTraffic(): AppTraffic {
+  return { app: "", requests: 0, errors: 0, medianMs: 0, p95Ms: 0, _unknownFields: {} };
+}
+
+export const AppTraffic: MessageFns<AppTraffic> = {
+  encode(message: AppTraffic, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.app !== "") {
+      writer.uint32(10).string(message.app);
+    }
+    if (message.requests !== 0) {
+      writer.uint32(16).uint32(message.requests);
+    }
+    if (message.errors !== 0) {
+      writer.uint32(24).uint32(message.errors);
+    }
+    if (message.medianMs !== 0) {
+      writer.uint32(32).uint32(message.medianMs);
+    }
+    if (message.p95Ms !== 0) {
+      writer.uint32(40).uint32(message.p95Ms);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AppTraffic {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAppTraffic();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.app = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.requests = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.errors = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.medianMs = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.p95Ms = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AppTraffic>, I>>(base?: I): AppTraffic {
+    return AppTraffic.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AppTraffic>, I>>(object: I): AppTraffic {
+    const message = createBaseAppTraffic();
+    message.app = object.app ?? "";
+    message.requests = object.requests ?? 0;
+    message.errors = object.errors ?? 0;
+    message.medianMs = object.medianMs ?? 0;
+    message.p95Ms = object.p95Ms ?? 0;
+    return message;
+  },
+};
+
 function createBaseListConnectionsRequest(): ListConnectionsRequest {
   return { pageSize: undefined, pageToken: undefined, _unknownFields: {} };
 }
@@ -8580,6 +8879,17 @@ export const AccessServiceService = {
       Buffer.from(EndConnectionResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): EndConnectionResponse => EndConnectionResponse.decode(value),
   },
+  /** Summarizes each app's requests of the last 15 minutes, on all root proxies and site proxies. Administrators and auditors only. */
+  getAppTraffic: {
+    path: "/xylem.access.v1.AccessService/GetAppTraffic" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetAppTrafficRequest): Buffer => Buffer.from(GetAppTrafficRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetAppTrafficRequest => GetAppTrafficRequest.decode(value),
+    responseSerialize: (value: GetAppTrafficResponse): Buffer =>
+      Buffer.from(GetAppTrafficResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetAppTrafficResponse => GetAppTrafficResponse.decode(value),
+  },
   /** Searches the audit logs of all root proxies and their registries. Administrators and auditors only. */
   searchAudit: {
     path: "/xylem.access.v1.AccessService/SearchAudit" as const,
@@ -8619,6 +8929,8 @@ export interface AccessServiceServer extends UntypedServiceImplementation {
   listConnections: handleUnaryCall<ListConnectionsRequest, ListConnectionsResponse>;
   /** Resets a connection at both ends. Fails with NOT_FOUND if the caller has no connection with that ID. */
   endConnection: handleUnaryCall<EndConnectionRequest, EndConnectionResponse>;
+  /** Summarizes each app's requests of the last 15 minutes, on all root proxies and site proxies. Administrators and auditors only. */
+  getAppTraffic: handleUnaryCall<GetAppTrafficRequest, GetAppTrafficResponse>;
   /** Searches the audit logs of all root proxies and their registries. Administrators and auditors only. */
   searchAudit: handleUnaryCall<SearchAuditRequest, SearchAuditResponse>;
 }

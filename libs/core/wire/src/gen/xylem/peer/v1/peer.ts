@@ -8,6 +8,7 @@
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
 import {
+  GetAppTrafficRequest,
   GetMachineRequest,
   ListConnectionsResponse,
   MachineReport,
@@ -62,6 +63,19 @@ export interface DescribeResponse {
 export interface ListConnectionsRequest {
   /** Filters by user. Empty lists the connections of all users. */
   user: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface CountAppRequestsResponse {
+  apps: AppRequestCounts[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AppRequestCounts {
+  app: string;
+  /** Requests by their time to the first byte. Entry i counts the times that are nearest to 2^(i/4) ms. */
+  buckets: number[];
+  errors: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -519,6 +533,186 @@ export const ListConnectionsRequest: MessageFns<ListConnectionsRequest> = {
   },
 };
 
+function createBaseCountAppRequestsResponse(): CountAppRequestsResponse {
+  return { apps: [], _unknownFields: {} };
+}
+
+export const CountAppRequestsResponse: MessageFns<CountAppRequestsResponse> = {
+  encode(message: CountAppRequestsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.apps) {
+      AppRequestCounts.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CountAppRequestsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCountAppRequestsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.apps.push(AppRequestCounts.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CountAppRequestsResponse>, I>>(base?: I): CountAppRequestsResponse {
+    return CountAppRequestsResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CountAppRequestsResponse>, I>>(object: I): CountAppRequestsResponse {
+    const message = createBaseCountAppRequestsResponse();
+    message.apps = object.apps?.map((e) => AppRequestCounts.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseAppRequestCounts(): AppRequestCounts {
+  return { app: "", buckets: [], errors: 0, _unknownFields: {} };
+}
+
+export const AppRequestCounts: MessageFns<AppRequestCounts> = {
+  encode(message: AppRequestCounts, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.app !== "") {
+      writer.uint32(10).string(message.app);
+    }
+    if (message.buckets.length !== 0) {
+      writer.uint32(18).fork();
+      for (const v of message.buckets) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message.errors !== 0) {
+      writer.uint32(24).uint32(message.errors);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AppRequestCounts {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAppRequestCounts();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.app = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag === 16) {
+              message.buckets.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 18) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.buckets.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.errors = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AppRequestCounts>, I>>(base?: I): AppRequestCounts {
+    return AppRequestCounts.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AppRequestCounts>, I>>(object: I): AppRequestCounts {
+    const message = createBaseAppRequestCounts();
+    message.app = object.app ?? "";
+    message.buckets = object.buckets?.map((e) => e) || [];
+    message.errors = object.errors ?? 0;
+    return message;
+  },
+};
+
 function createBaseEndConnectionRequest(): EndConnectionRequest {
   return { id: "", user: "", any: false, _unknownFields: {} };
 }
@@ -740,6 +934,17 @@ export const PeerServiceService = {
       Buffer.from(EndConnectionResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): EndConnectionResponse => EndConnectionResponse.decode(value),
   },
+  /** Counts the requests to apps that this root proxy has served in the last 15 minutes. */
+  countAppRequests: {
+    path: "/xylem.peer.v1.PeerService/CountAppRequests" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetAppTrafficRequest): Buffer => Buffer.from(GetAppTrafficRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetAppTrafficRequest => GetAppTrafficRequest.decode(value),
+    responseSerialize: (value: CountAppRequestsResponse): Buffer =>
+      Buffer.from(CountAppRequestsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): CountAppRequestsResponse => CountAppRequestsResponse.decode(value),
+  },
   /** Searches the audit logs of this root proxy and its registry. */
   searchAudit: {
     path: "/xylem.peer.v1.PeerService/SearchAudit" as const,
@@ -762,6 +967,8 @@ export interface PeerServiceServer extends UntypedServiceImplementation {
   /** Lists the connections of users who are connected to this root proxy. */
   listConnections: handleUnaryCall<ListConnectionsRequest, ListConnectionsResponse>;
   endConnection: handleUnaryCall<EndConnectionRequest, EndConnectionResponse>;
+  /** Counts the requests to apps that this root proxy has served in the last 15 minutes. */
+  countAppRequests: handleUnaryCall<GetAppTrafficRequest, CountAppRequestsResponse>;
   /** Searches the audit logs of this root proxy and its registry. */
   searchAudit: handleUnaryCall<SearchAuditRequest, SearchAuditResponse>;
 }
