@@ -294,11 +294,11 @@ async function showApp(registry: Registry, self: Command, mayWait: boolean): Pro
       ? []
       : [`may reach the port directly: ${listFirst(portUsers, MAX_NAMED_USERS, portUserCount) || 'nobody'}`]),
     ...describeIdentityHeaders(app),
+    ...(traffic === undefined ? [] : [describeTraffic(traffic)]),
     ...app.options.map(({ name, values }) => `${name}: ${values.join(', ')}`),
     ...app.keys.map(describeAppKey),
     ...describeOpenIdClient(app.openidClient),
     ...suggestHttp2(app, http2),
-    ...(traffic === undefined ? [] : [describeTraffic(traffic)]),
   ];
   return `${lines.map(escapeUnprintable).join('\n')}\n\n${findings.map(formatFinding).join('')}`;
 }
