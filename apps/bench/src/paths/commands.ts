@@ -34,7 +34,7 @@ export function listCommandRows(scene: Scene): readonly PathRow[] {
     { name: 'xylem ssh NODE.SITE: a command', xylem: withSite, peer },
     { name: 'ssh NODE.SITE: a command', xylem: greet('ssh shell.berlin'), peer },
     { name: 'gateway: a command', xylem: greet('ssh-peer gateway'), peer },
-    buildApiRow(scene, 'machines', /"site1"/g),
+    buildApiRow(scene, 'machines', /"leaf":"site1","agent"/g),
     buildApiRow(scene, 'users', /"user1"/g),
   ];
   return [...rows.map((row) => ({ ...row, grows: true })), buildExecRow(scene)];

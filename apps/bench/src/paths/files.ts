@@ -76,7 +76,9 @@ function buildListingRow(scene: Scene, ui: WebUi, entries: number): PathRow {
   const attempt: Attempt = async (trial) => {
     const [folder, ssh] = [await write(), `ssh-peer -S ${trial.directory}/master`];
     await scene.shell(`${ssh} -fMN node >/dev/null 2>&1`);
-    trial.cleanup.defer(async () => void (await scene.shell(`${ssh} -O exit node`)));
+    trial.cleanup.defer(async () => {
+      await scene.shell(`${ssh} -O exit node`);
+    });
     const listing = await trial.time((signal) => scene.shell(`${ssh} node ls -l ${folder}`, signal));
     assert.equal(listing.match(/file-/g)?.length, entries);
   };

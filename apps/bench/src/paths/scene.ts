@@ -116,7 +116,9 @@ export class Scene {
   /** Runs a script as the user, and resolves with its output. `ssh-peer` is ssh with the hosts of `#startSsh`. */
   async shell(script: string, signal = AbortSignal.timeout(2 * READY_MS)): Promise<string> {
     const child = this.spawn(script);
-    const kill = (): void => void (child.exitCode === null && process.kill(-Number(child.pid), 'SIGKILL'));
+    const kill = (): void => {
+      if (child.exitCode === null) process.kill(-Number(child.pid), 'SIGKILL');
+    };
     signal.addEventListener('abort', kill);
     const [[status], out, err] = await Promise.all([once(child, 'exit'), text(child.stdout), text(child.stderr)]);
     signal.removeEventListener('abort', kill);
@@ -215,6 +217,8 @@ export class Scene {
     const admin = `--admin-dir ${this.path('registry', 'admin')} --registry ${this.rig.registryAddress}`;
     await this.shell(`xylem users set ${USER} --add-ssh-key ${key}.pub ${admin}`);
     // Ends the resident process.
-    this.cleanup.defer(async () => void (await this.shell('xylem down')));
+    this.cleanup.defer(async () => {
+      await this.shell('xylem down');
+    });
   }
 }

@@ -37,7 +37,7 @@ export function listScreenRows(scene: Scene, ui: WebUi): readonly PathRow[] {
     grows: true,
     runs: 1,
   }));
-  const target: Attempt = (trial) => Promise.resolve(void trial.samplesMs.push(KEYSTROKE_TARGET_MS));
+  const target: Attempt = (trial) => Promise.resolve(trial.samplesMs.push(KEYSTROKE_TARGET_MS));
   const xylem: Attempt = async (trial) => {
     const page = await ui.open(trial, '/');
     await page.getByRole('searchbox').focus();

@@ -44,8 +44,8 @@ export function listTerminalRows(scene: Scene, ui: WebUi): readonly PathRow[] {
     ['print 15 MB in a terminal', print, printInBrowser],
     [
       'open a terminal',
-      (command) => async (trial) => void (await openTerminal(trial, scene, command, 'time')),
-      async (trial) => void (await openWebTerminal(trial, ui, 'time')),
+      (command) => (trial) => openTerminal(trial, scene, command, 'time'),
+      (trial) => openWebTerminal(trial, ui, 'time'),
     ],
     ['a keystroke', (command) => (trial) => type(trial, scene, command), (trial) => typeInBrowser(trial, ui)],
   ];
@@ -63,7 +63,10 @@ export function listTerminalRows(scene: Scene, ui: WebUi): readonly PathRow[] {
 async function openTerminal(trial: Trial, scene: Scene, command: string, how: 'time' | 'limit') {
   const child = scene.spawn(`exec ${command}`);
   const exited = once(child, 'exit');
-  trial.cleanup.defer(async () => void (child.kill(), await exited));
+  trial.cleanup.defer(async () => {
+    child.kill();
+    await exited;
+  });
   let output = '';
   child.stdout.on('data', (chunk) => (output += String(chunk)));
   const waitFor = async (text: string, signal: AbortSignal): Promise<void> => {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
 
 /** Does a task once, timing it through the trial, and rejects unless the result is right. */
-export type Attempt = (trial: Trial) => Promise<void>;
+export type Attempt = (trial: Trial) => Promise<unknown>;
 
 /** A task, done through Xylem and in the way that people would do it without Xylem. */
 export interface PathRow {
@@ -68,8 +68,8 @@ export async function runAttempt(parent: string, attempt: Attempt, runs = MAX_RU
   const startedAt = performance.now();
   for (let run = 0; run < runs && (run === 0 || performance.now() - startedAt < REPEAT_MS); run += 1) {
     const trial = new Trial(parent);
-    await using _cleanup = trial.cleanup;
     try {
+      await using _cleanup = trial.cleanup;
       await attempt(trial);
     } catch (error) {
       console.error(errorMessage(error).slice(0, 2_000));
