@@ -126,7 +126,7 @@ function buildSocksRow(scene: Scene, size: string, file: string): PathRow {
     (port) => `ssh-peer -N -D 127.0.0.1:${port} node`,
     async () => `127.0.0.1:${await scene.appPort()}`,
   );
-  return { name: `SOCKS: download ${size}`, xylem, peer: { name: 'ssh -D', attempt } };
+  return { name: `SOCKS: download ${size}`, xylem, peer: { name: 'ssh -D', attempt }, warmsUp: true };
 }
 
 /** Times a script that copies a file. */

@@ -59,7 +59,8 @@ export async function benchPaths(run: BenchRun): Promise<void> {
 
 async function compare(report: Report, scene: Scene, table: string, rows: readonly PathRow[]): Promise<void> {
   const peers = new Map<PathRow['peer'], Outcome>();
-  for (const { name, xylem, peer, runs } of rows) {
+  for (const { name, xylem, peer, runs, warmsUp = false } of rows) {
+    for (const attempt of warmsUp ? [xylem, peer.attempt] : []) await runAttempt(scene.rig.directory, attempt, 1);
     const outcome = await runAttempt(scene.rig.directory, xylem, runs);
     for (const ms of outcome.samplesMs) report.record(table, name, GAP_COLUMNS[outcome.end ?? 'done'], ms);
     await scene.restartCrashed();

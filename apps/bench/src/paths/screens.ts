@@ -31,7 +31,9 @@ export function listScreenRows(scene: Scene, ui: WebUi): readonly PathRow[] {
     xylem: async (trial) => {
       const page = await ui.newPage(trial);
       await timeLoad(trial, page, `${ui.origin}/${screen}`, `document.querySelector('nav') && ${IS_PAINTED}`);
-      assert.equal((await page.locator('main [role=alert]').allTextContents()).join(''), '');
+      // Some of the generated groups are in no rule.
+      const alerts = page.locator('main [role=alert]', { hasNotText: 'No policy rule names group' });
+      assert.equal((await alerts.allTextContents()).join(''), '');
     },
     peer,
     grows: true,

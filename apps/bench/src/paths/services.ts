@@ -128,6 +128,7 @@ function listUdpRows(scene: Scene): readonly PathRow[] {
       name: `xylem forward, UDP: ${what}`,
       xylem: async (trial) => exchange(trial, '127.0.0.1', (await start()).forwarded, count),
       peer: { name: 'direct UDP', attempt },
+      warmsUp: count === 1,
     };
   });
 }

@@ -14,6 +14,8 @@ export interface PathRow {
   readonly peer: { readonly name: string; readonly attempt: Attempt };
   /** Whether the task may take longer in a larger deployment. Only such rows run at every size. */
   readonly grows?: boolean;
+  /** Whether each side first runs untimed, because its first run also connects a program that keeps running. */
+  readonly warmsUp?: boolean;
   /** The most runs of a quick task. */
   readonly runs?: number;
 }
@@ -26,7 +28,7 @@ export interface Outcome {
 
 export const DEADLINE_MS = 25_000;
 /** A task is repeated until its runs have taken this long. */
-const REPEAT_MS = 600;
+const REPEAT_MS = 500;
 const MAX_RUNS = 9;
 
 export class Trial {
@@ -65,8 +67,8 @@ export class Trial {
 /** Runs an attempt, and repeats a quick one. A failure is printed and returned, so that the benchmark goes on. */
 export async function runAttempt(parent: string, attempt: Attempt, runs = MAX_RUNS): Promise<Outcome> {
   const samplesMs: number[] = [];
-  const startedAt = performance.now();
-  for (let run = 0; run < runs && (run === 0 || performance.now() - startedAt < REPEAT_MS); run += 1) {
+  for (let [run, spentMs] = [0, 0]; run < runs && spentMs < REPEAT_MS; run += 1) {
+    const startedAt = performance.now();
     const trial = new Trial(parent);
     try {
       await using _cleanup = trial.cleanup;
@@ -76,6 +78,8 @@ export async function runAttempt(parent: string, attempt: Attempt, runs = MAX_RU
       return { samplesMs: [DEADLINE_MS], end: trial.isOver ? 'over' : 'failed' };
     }
     samplesMs.push(...trial.samplesMs);
+    // The first run may have started a fixture.
+    spentMs += run === 0 ? samplesMs.reduce((sum, ms) => sum + ms, 0) : performance.now() - startedAt;
   }
   return { samplesMs };
 }
