@@ -8,7 +8,7 @@ const { Script } = require('node:vm');
 
 /** The code of frequent commands, of which a build cannot run much because it has no deployment. */
 const FREQUENT =
-  /^.*\/\/ (?:libs\/core\/(?:base|client|connection|net)|libs\/core\/(?:pki|service)\/src\/(?:certificates|credentials|files|config)|libs\/features\/ssh\/src\/cli\/(?:commands|openssh)|node_modules\/(?:@grpc\/grpc-js|commander|yaml|zod))\//;
+  /^.*\/\/ (?:libs\/core\/(?:base|client|connection|grpc|net|platform|status)|apps\/cli\/src\/(?:commands\/ls|program)|libs\/core\/policy\/src\/labels|libs\/core\/(?:pki|service)\/src\/(?:certificates|credentials|files|config)|libs\/features\/ssh\/src\/cli\/(?:commands|openssh)|node_modules\/(?:@grpc\/grpc-js|commander|yaml|zod))\//;
 
 const [node = '', , directory = '', ...args] = process.argv;
 /** @type {Map<string, { script: Script, exports: unknown, loaded: boolean }>} */

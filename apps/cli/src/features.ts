@@ -41,10 +41,10 @@ const FEATURES: readonly Parts[] = [
 /** The features' commands that need only the `connect` parts. */
 export const CONNECT_COMMANDS = FEATURES.flatMap(({ connectCommands = [] }) => connectCommands);
 
-/** Returns the shortcut of a command that has one. */
-export async function loadShortcut(command: string): Promise<Shortcut | undefined> {
-  return command === 'ssh' ? (await import('@xylem/ssh/cli/shortcut')).runShortcut : undefined;
-}
+/** The shortcuts of the features' commands. */
+export const FEATURE_SHORTCUTS: Readonly<Record<string, () => Promise<{ readonly runShortcut: Shortcut }>>> = {
+  ssh: () => import('@xylem/ssh/cli/shortcut'),
+};
 
 export async function loadFeatures(
   part: 'all' | 'connect' | 'background',

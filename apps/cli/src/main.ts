@@ -16,7 +16,7 @@ import { honourNohup } from '@xylem/client/terminal/signals';
 import type { AddCommand } from './program/base-program.ts';
 import { describeRemoval } from './program/removed.ts';
 import { SERVICES, startService, superviseService } from './shared/host/services.ts';
-import { CONNECT_COMMANDS, loadFeatures, loadShortcut } from './features.ts';
+import { CONNECT_COMMANDS, FEATURE_SHORTCUTS, loadFeatures } from './features.ts';
 
 const CONNECTION_OPTION = /^--(?:profile|root|identity-dir|domain|timeout-ms|config|transport)(=|$)/;
 
@@ -24,10 +24,31 @@ const CONNECTION_OPTION = /^--(?:profile|root|identity-dir|domain|timeout-ms|con
 const FREQUENT_COMMANDS = new Map<string, () => Promise<AddCommand>>([
   ['connect', async () => (await import('./commands/connect/connect.ts')).addConnectCommand],
   ['ls', async () => (await import('./commands/ls/ls.ts')).addListCommand],
+  ['machines', async () => (await import('./commands/machines/machines.ts')).addMachinesCommand],
   ['profiles', async () => (await import('./commands/profiles/profiles.ts')).addProfilesCommand],
   ['share', async () => (await import('./commands/share/share.ts')).addShareCommand],
+  ['status', async () => (await import('./commands/status/status.ts')).addStatusCommand],
   ['up', async () => (await import('./commands/up/up.ts')).addUpCommand],
+  ['users', async () => (await import('./commands/users/users.ts')).addUsersCommand],
+  ['whoami', async () => (await import('./commands/whoami/whoami.ts')).addWhoamiCommand],
 ]);
+
+const SHORTCUTS = new Map(Object.entries({ ...FEATURE_SHORTCUTS, ls: () => import('./commands/ls/shortcut.ts') }));
+
+const terminal: Terminal = {
+  out: print,
+  note,
+  get color() {
+    return process.env['NO_COLOR'] === undefined && canRedraw(1);
+  },
+  // Reading process.stdout opens it, so do it lazily: `xylem connect` needs exclusive use of the descriptor.
+  get rows() {
+    return canRedraw(1) ? process.stdout.rows : undefined;
+  },
+  get columns() {
+    return (canRedraw(1) && process.stdout.columns) || undefined;
+  },
+};
 
 let hasPrinted = false;
 
@@ -50,8 +71,8 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   if (command === REPORT_READINESS_COMMAND) return (await import('./shared/host/readiness.ts')).reportReadiness(rest);
   honourNohup();
   const name = words[at] ?? '';
-  const shortcut = await loadShortcut(name);
-  process.exitCode = await shortcut?.(words.slice(0, at), words.slice(at + 1), note).catch(fail);
+  const shortcut = (await SHORTCUTS.get(name)?.())?.runShortcut;
+  process.exitCode = await shortcut?.(words.slice(0, at), words.slice(at + 1), terminal).catch(fail);
   if (process.exitCode !== undefined) return;
   const own = FREQUENT_COMMANDS.get(name);
   const part = own !== undefined || CONNECT_COMMANDS.includes(name) ? 'connect' : 'all';
@@ -60,20 +81,6 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   const { createPartialProgram } = await import('./program/base-program.ts');
   const { flushClientTraces } = await import('@xylem/client/dial/tracing');
   const { addLoginHooks } = await import('./program/login-hooks.ts');
-  const terminal: Terminal = {
-    out: print,
-    note,
-    get color() {
-      return process.env['NO_COLOR'] === undefined && canRedraw(1);
-    },
-    // Reading process.stdout opens it, so do it lazily: `xylem connect` needs exclusive use of the descriptor.
-    get rows() {
-      return canRedraw(1) ? process.stdout.rows : undefined;
-    },
-    get columns() {
-      return (canRedraw(1) && process.stdout.columns) || undefined;
-    },
-  };
   const program =
     part === 'all'
       ? (await import('./program/program.ts')).createProgram(terminal, features)

@@ -3,7 +3,7 @@ import type { AgentConfig } from '@xylem/agent/config';
 import type { Command } from 'commander';
 import type { Finding } from './terminal/finding.ts';
 import type { HostHooks } from './host/host-hooks.ts';
-import type { Note, Terminal } from './terminal/terminal.ts';
+import type { Terminal } from './terminal/terminal.ts';
 import type { ClientConfig } from './profiles/config.ts';
 import type { DialHooks } from './dial/dial-hooks.ts';
 import type { NameWatcher } from './cluster/name-cache.ts';
@@ -47,7 +47,11 @@ export interface ResidentService {
  * @param flags The connection options before the command's name.
  * @param args The words after it.
  */
-export type Shortcut = (flags: readonly string[], args: readonly string[], note: Note) => Promise<number | undefined>;
+export type Shortcut = (
+  flags: readonly string[],
+  args: readonly string[],
+  terminal: Terminal,
+) => Promise<number | undefined>;
 
 export interface CliFeature extends DialHooks, HostHooks, NameWatcher {
   readonly addCommands?: (program: Command, terminal: Terminal) => void;

@@ -9,9 +9,10 @@ import type { Command } from 'commander';
 import { createRequestablePortFinder, fetchNodes, selectRequestable } from '@xylem/client/cluster/requestable-nodes';
 import { formatWaitingRequests } from '@xylem/client/access/access-request-text';
 import { loadClientConfig } from '@xylem/client/profiles/config';
+import type { ClientConfig } from '@xylem/client/profiles/config';
 import { cacheNames } from '@xylem/client/cluster/name-cache';
 import { selectNodes } from '@xylem/client/cluster/node-selection';
-import type { LabelledNode } from '@xylem/client/cluster/node-selection';
+import type { LabelledNode, NodeSelection } from '@xylem/client/cluster/node-selection';
 import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
 import { readSelection, withSelectionOptions } from '@xylem/client/options/selection';
 import type { SelectionFlags } from '@xylem/client/options/selection';
@@ -31,6 +32,8 @@ import {
 } from './requestable.ts';
 import { addressAt } from '../../shared/output/public-address.ts';
 
+type ListFormat = NonNullable<CliFeature['listFormat']>;
+
 interface ListFlags extends SelectionFlags {
   readonly json?: boolean;
   readonly requestable?: boolean;
@@ -39,39 +42,56 @@ interface ListFlags extends SelectionFlags {
 /** Row limit without --requestable, so that requestable nodes do not push the accessible nodes off the screen. */
 const MAX_REQUESTABLE_ROWS = 20;
 
-/**
- * Prints one line per node, including nodes whose agents are offline.
- *
- * @param leaf The site to list, or an empty string for all sites.
- */
+interface Listing {
+  readonly login: Pick<ClientConfig, 'identityDir' | 'root'>;
+  /** The site to list, or an empty string for all sites. */
+  readonly leaf: string;
+  readonly selection: NodeSelection;
+  readonly json?: boolean | undefined;
+  readonly requestable?: boolean | undefined;
+  /** Replaces the table with the output format of a feature. */
+  readonly format?: ((nodes: readonly LabelledNode[]) => ReturnType<ListFormat['format']>) | undefined;
+}
+
 async function listNodes(
   leaf: string,
   command: Command,
   terminal: Terminal,
-  format: CliFeature['listFormat'],
+  own: ListFormat | undefined,
 ): Promise<void> {
-  const flags = command.opts<ListFlags>();
+  const { json, requestable, ...flags } = command.opts<ListFlags>();
   const selection = readSelection(flags);
-  const config = loadClientConfig(connectionFlags(command));
-  const response = await fetchNodes(config, leaf);
-  if (leaf === '') cacheNames(config, response);
+  const login = loadClientConfig(connectionFlags(command));
+  const response = await fetchNodes(login, leaf);
+  if (leaf === '') cacheNames(login, response);
+  const format: Listing['format'] = own && ((nodes) => own.format(login, nodes));
+  return printNodes(response, { login, leaf, selection, json, requestable, format }, terminal);
+}
+
+/** Prints one line per node, including nodes whose agents are offline. */
+export async function printNodes(
+  response: access.ListNodesResponse,
+  listing: Listing,
+  terminal: Terminal,
+): Promise<void> {
+  const { login, leaf, selection, json, requestable, format } = listing;
   if (response.omission !== undefined) {
     terminal.note(`warning: ${escapeUnprintable(response.omission)}\n`);
     markPartial();
   }
-  if (flags.requestable === true) return listRequestable(response, selection.selector, flags, terminal);
+  if (requestable === true) return listRequestable(response, listing, terminal);
   const { nodes, notice } = selectNodes(response, selection);
   const names = new Set(nodes.map((node) => `${node.name}.${node.leaf}`));
   const apps = (response.apps?.entries ?? [])
     // An app rule grants no node, so only a label selector limits the apps to the listed nodes.
     .filter(({ address }) => selection.selector.length === 0 || names.has(address.replace(/:.*/, '')))
     .filter(({ address }) => leaf === '' || address.includes(`.${leaf}:`))
-    .map(({ host, address }) => ({ url: addressAt(config, '', host), address: escapeUnprintable(address) }));
+    .map(({ host, address }) => ({ url: addressAt(login, '', host), address: escapeUnprintable(address) }));
   if (format !== undefined) {
-    const { text, warnings } = await format.format(config, nodes);
+    const { text, warnings } = await format(nodes);
     terminal.out(text);
     for (const warning of warnings) terminal.note(warning);
-  } else if (flags.json === true) terminal.out(listJson(response, nodes, selection.selector, apps));
+  } else if (json === true) terminal.out(listJson(response, nodes, selection.selector, apps));
   else {
     const networks = selection.selector.length === 0 ? formatNetworkTable(response) : '';
     const tables = [
@@ -84,16 +104,15 @@ async function listNodes(
       formatRequestableTable(response, selection.selector, MAX_REQUESTABLE_ROWS),
     ].filter((table) => table !== '');
     terminal.out(tables.length === 0 ? explainEmptyList(leaf, selection.selector) : tables.join('\n'));
-    if (terminal.rows !== undefined) terminal.note(formatLoginEnd(config.identityDir));
-    if (response.waitingRequests) terminal.note(formatWaitingRequests(response.waitingRequests, config.identityDir));
+    if (terminal.rows !== undefined) terminal.note(formatLoginEnd(login.identityDir));
+    if (response.waitingRequests) terminal.note(formatWaitingRequests(response.waitingRequests, login.identityDir));
   }
   if (notice !== '') terminal.note(notice);
 }
 
 function listRequestable(
   response: access.ListNodesResponse,
-  selector: LabelSelector,
-  { json }: ListFlags,
+  { selection: { selector }, json }: Listing,
   terminal: Terminal,
 ): void {
   if (response.requestable === undefined) throw outdatedServerError('the root proxy lists no requestable nodes');

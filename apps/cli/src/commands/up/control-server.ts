@@ -7,13 +7,14 @@ import { makePrivateDirectory, writeKeyFile } from '@xylem/pki';
 import { maxSocketPathBytes, usesNamedPipes } from '@xylem/platform';
 import {
   backgroundFile,
-  controlRequestSchema,
   isSameSecret,
   readControlEndpoint,
   readControlMessage,
   writeControlMessage,
 } from '@xylem/client/background/control';
-import type { BackgroundMode, ControlRequest } from '@xylem/client/background/control';
+import type { BackgroundMode } from '@xylem/client/background/control';
+import { controlRequestSchema } from '@xylem/client/background/control-request';
+import type { ControlRequest } from '@xylem/client/background/control-request';
 import { listenOnUnixSocket } from '@xylem/client/local/local-port';
 import { listenOnNamedPipe } from '@xylem/client/local/named-pipe';
 

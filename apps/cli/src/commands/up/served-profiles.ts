@@ -5,6 +5,7 @@ import { errorMessage } from '@xylem/base';
 import { TransportSelector } from '@xylem/net';
 import { clientFile } from '@xylem/client/profiles/client-file';
 import { loadProfileConfig, loadTransportSettings } from '@xylem/client/profiles/config';
+import type { ClientConfig } from '@xylem/client/profiles/config';
 import { listProfiles, profileExists } from '@xylem/client/profiles/profiles';
 import type { Profile } from '@xylem/client/profiles/profiles';
 import { rootProxies } from '@xylem/client/cluster/root-proxy-client';
@@ -78,6 +79,13 @@ export class ServedProfiles {
 
   sessionAt(directory: string): ProfileSession | undefined {
     return this.sessions.find(({ config }) => resolve(config.identityDir) === directory);
+  }
+
+  /** Returns a profile's settings, unless its files are faulty or name a login in another directory. */
+  settingsOf(name: string): ClientConfig | undefined {
+    const { profile, running, problem } = this.#served.get(name) ?? {};
+    const config = running?.session.config;
+    return problem === undefined && config?.identityDir === profile?.directory ? config : undefined;
   }
 
   transportFor(address: string): TransportSelector | undefined {

@@ -3,7 +3,7 @@ import { parsePort, escapeUnprintable } from '@xylem/base';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 
 /** Formats the public address of a publication. */
-export function addressAt({ root: [known = ''] }: ClientConfig, host: string, at: string): string {
+export function addressAt({ root: [known = ''] }: Pick<ClientConfig, 'root'>, host: string, at: string): string {
   const [, knownHost = '', port = ''] = /^(.*):(\d+)$/.exec(known) ?? [];
   const shownHost = host || knownHost;
   if (parsePort(at) !== undefined)

@@ -18,36 +18,26 @@ import { join } from 'node:path';
 import { parseJson } from '@xylem/base';
 import { clientTransport } from '@xylem/net';
 import { VERSION } from '@xylem/service/version';
-import * as z from 'zod';
 import { httpProxyUrlFor } from '@xylem/service';
 import type { ClientConfig } from '../profiles/config.ts';
 import { configDirectory } from '../profiles/profiles.ts';
+import type { ControlRequest } from './control-request.ts';
 
 /** How long a command waits for a suspended or busy background client before continuing without it. */
 const GREETING_MS = 1_000;
-const MAX_MESSAGE_CHARACTERS = 1_048_576;
+/** How long a command waits for the background client to ask a root proxy on its behalf. */
+const ANSWER_MS = 3_000;
+/** Fits the largest answer of a root proxy in base64. */
+const MAX_MESSAGE_BYTES = 6 * 1_048_576;
 /** The longest that a connection may wait for a login or a second factor. */
 export const MAX_WAIT_MS = 600_000;
 
-const endpointSchema = z.object({
-  path: z.string(),
-  pid: z.int().positive(),
-  commandSecret: z.string(),
-  clientSecret: z.string(),
-});
-export type ControlEndpoint = z.output<typeof endpointSchema>;
-
-export const controlRequestSchema = z.discriminatedUnion('kind', [
-  /** Reads the profiles again and returns the status. */
-  z.object({ kind: z.literal('status') }),
-  z.object({ kind: z.literal('stop') }),
-  /** Asks the user for a login or a second factor, and returns whether it was given. */
-  z.object({ kind: z.literal('login'), directory: z.string() }),
-  z.object({ kind: z.literal('factor'), directory: z.string(), target: z.string(), refused: z.string().optional() }),
-  /** Returns a root proxy's ListNodesResponse in base64. `context` is the command's `describeSettings` result. */
-  z.object({ kind: z.literal('nodes'), directory: z.string(), context: z.string(), leaf: z.string() }),
-]);
-export type ControlRequest = z.output<typeof controlRequestSchema>;
+export interface ControlEndpoint {
+  readonly path: string;
+  readonly pid: number;
+  readonly commandSecret: string;
+  readonly clientSecret: string;
+}
 
 /** `xylem up` runs every service. A client that ssh has started on demand only serves SSH and lists nodes. */
 export type BackgroundMode = 'up' | 'on-demand';
@@ -60,7 +50,11 @@ export function backgroundFile(name: string, mode: BackgroundMode = 'up'): strin
 /** Returns where the background client listens. The result may be stale if that process was killed. */
 export function readControlEndpoint(mode?: BackgroundMode): ControlEndpoint | undefined {
   try {
-    return endpointSchema.safeParse(parseJson(readFileSync(backgroundFile('endpoint.json', mode), 'utf8'))).data;
+    // Check by hand, because loading a schema library would take longer than the request.
+    const stored: Partial<ControlEndpoint> = JSON.parse(readFileSync(backgroundFile('endpoint.json', mode), 'utf8'));
+    const { path, pid = 0, commandSecret, clientSecret } = stored;
+    const hasTexts = typeof path === 'string' && typeof commandSecret === 'string' && typeof clientSecret === 'string';
+    return hasTexts && Number.isInteger(pid) && pid > 0 ? { path, pid, commandSecret, clientSecret } : undefined;
   } catch {
     return undefined;
   }
@@ -80,15 +74,18 @@ export function writeControlMessage(socket: Socket, message: unknown): void {
 /** Resolves with the next message, or with undefined if none arrives in time. The two ends take turns to send. */
 export function readControlMessage(socket: Socket, timeoutMs: number): Promise<unknown> {
   return new Promise((resolve) => {
-    let text = '';
+    const chunks: Buffer[] = [];
+    let [bytes, isComplete] = [0, false];
     const finish = (): void => {
       clearTimeout(timer);
       socket.pause().off('data', read).off('end', finish).off('close', finish);
-      resolve(text.endsWith('\n') ? parseJson(Buffer.from(text, 'latin1').toString()) : undefined);
+      resolve(isComplete ? parseJson(Buffer.concat(chunks).toString()) : undefined);
     };
     const read = (chunk: Buffer): void => {
-      text += chunk.toString('latin1');
-      if (text.endsWith('\n') || text.length > MAX_MESSAGE_CHARACTERS) finish();
+      chunks.push(chunk);
+      bytes += chunk.length;
+      isComplete = chunk.at(-1) === 0x0a;
+      if (isComplete || bytes > MAX_MESSAGE_BYTES) finish();
     };
     const timer = setTimeout(finish, socket.destroyed ? 0 : timeoutMs);
     socket.on('data', read).on('end', finish).on('close', finish).resume();
@@ -121,6 +118,29 @@ export async function connectToBackground(
 export function sendControlRequest(socket: Socket, request: ControlRequest, timeoutMs: number): Promise<unknown> {
   writeControlMessage(socket, request);
   return readControlMessage(socket, timeoutMs).finally(() => socket.destroy());
+}
+
+/** When a background client last made this process wait in vain. A command that falls back does not wait twice. */
+let stalledAt = -Infinity;
+
+/**
+ * Sends a request that the command can also handle itself, to either kind of background client. Resolves with undefined
+ * or null if none has an answer. One of another version may not know the request, and then closes the connection.
+ */
+export async function askBackground(request: ControlRequest, timeoutMs = ANSWER_MS): Promise<unknown> {
+  const startedAt = performance.now();
+  if (startedAt - stalledAt < ANSWER_MS) return undefined;
+  let answer: unknown;
+  for (const mode of ['on-demand', 'up'] as const) {
+    const endpoint = readControlEndpoint(mode);
+    if (endpoint?.pid === process.pid) break;
+    const socket = endpoint === undefined ? 'absent' : await connectToBackground(GREETING_MS, endpoint);
+    if (socket === 'absent') continue;
+    if (socket !== 'unresponsive') answer = await sendControlRequest(socket, request, Math.min(ANSWER_MS, timeoutMs));
+    break;
+  }
+  if (answer === undefined && performance.now() - startedAt > GREETING_MS / 2) stalledAt = performance.now();
+  return answer;
 }
 
 /**

@@ -1,17 +1,13 @@
 /** The nodes that the user can reach only through an access request. */
 import { resolve } from 'node:path';
 import { compareNames, foldCase, isName } from '@xylem/base';
+import type { GrpcChannel } from '@xylem/grpc';
 import { formatAccessDuration } from '@xylem/policy';
 import { formatLabelSelector, matchesLabelSelector, parseLabels } from '@xylem/policy/labels';
 import type { LabelSelector } from '@xylem/policy/labels';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
-import {
-  connectToBackground,
-  describeSettings,
-  readControlEndpoint,
-  sendControlRequest,
-} from '../background/control.ts';
+import { askBackground, describeSettings } from '../background/control.ts';
 import { shellCommand } from '../terminal/quoting.ts';
 import type { ClientConfig } from '../profiles/config.ts';
 import { listDatabases, rememberDatabases } from './known-databases.ts';
@@ -19,7 +15,6 @@ import { withRootProxy } from './root-proxy-client.ts';
 
 const SUGGESTED_DURATION_MS = 3_600_000;
 const MAX_NAMED = 5;
-const BORROW_MS = 3_000;
 
 /**
  * Lists the user's nodes, and those that the user can request.
@@ -27,7 +22,28 @@ const BORROW_MS = 3_000;
  * @param leaf The site to list, or an empty string for all sites.
  */
 export async function fetchNodes(config: ClientConfig, leaf: string): Promise<access.ListNodesResponse> {
-  const response = (await borrowNodes(config, leaf)) ?? (await askForNodes(config, leaf));
+  const borrowed = await borrowNodes(config, leaf);
+  return acceptNodes(
+    config,
+    leaf,
+    borrowed ?? (await withRootProxy(config, (root) => callListNodes(root, config, leaf))),
+  );
+}
+
+export function callListNodes(
+  root: GrpcChannel,
+  config: ClientConfig,
+  leaf: string,
+): Promise<access.ListNodesResponse> {
+  return root.unary(AccessService.listNodes, { leaf, includeRequestable: true }, config.timeoutMs);
+}
+
+/** Notes the databases in a root proxy's response, and returns the part of the response that was asked for. */
+export function acceptNodes(
+  config: ClientConfig,
+  leaf: string,
+  response: access.ListNodesResponse,
+): access.ListNodesResponse {
   rememberDatabases(config.identityDir, listDatabases(response));
   return leaf === '' ? response : keepSite(response, foldCase(leaf));
 }
@@ -38,36 +54,18 @@ export function keepSite(response: access.ListNodesResponse, site: string): acce
   return { ...response, leaves: response.leaves.filter(isOwn), absent: response.absent.filter(isOwn) };
 }
 
-function askForNodes(config: ClientConfig, leaf: string): Promise<access.ListNodesResponse> {
-  return withRootProxy(config, (root) =>
-    root.unary(AccessService.listNodes, { leaf, includeRequestable: true }, config.timeoutMs),
-  );
-}
-
-/**
- * Fetches the nodes through the background client, which has already loaded TLS and gRPC. Returns undefined on any
- * failure.
- */
+/** Fetches the nodes on the background client's open connection. Returns undefined on any failure. */
 async function borrowNodes(config: ClientConfig, leaf: string): Promise<access.ListNodesResponse | undefined> {
-  const endpoint = readControlEndpoint('on-demand') ?? readControlEndpoint();
-  const socket = endpoint?.pid === process.pid ? 'absent' : await connectToBackground(undefined, endpoint);
-  if (typeof socket === 'string') return undefined;
   const request = {
     kind: 'nodes',
     directory: resolve(config.identityDir),
     context: describeSettings(config),
     leaf,
   } as const;
-  const answer = await sendControlRequest(socket, request, Math.min(BORROW_MS, config.timeoutMs));
+  const answer = await askBackground(request, config.timeoutMs);
   return typeof answer === 'string'
     ? AccessService.listNodes.responseDeserialize(Buffer.from(answer, 'base64'))
     : undefined;
-}
-
-/** Answers a `nodes` request in the background client. */
-export async function lendNodes(config: ClientConfig, context: string, leaf: string): Promise<string | null> {
-  if (context !== describeSettings(config)) return null;
-  return AccessService.listNodes.responseSerialize(await askForNodes(config, leaf)).toString('base64');
 }
 
 /**

@@ -133,7 +133,7 @@ export function proxyTo(address: string): HttpProxy | undefined {
   }
 }
 
-function createChannel(
+export function createChannel(
   config: ClientConfig,
   tls: FileTlsSource,
   transport: TransportSelector | undefined,

@@ -1,5 +1,6 @@
 import { escapeUnprintable, foldCase, isName, listFirst } from '@xylem/base';
 import { listSignersFor } from '@xylem/pki/signers';
+import type { access } from '@xylem/wire/access';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import type { ClientConfig } from '../profiles/config.ts';
 import { PINNED_SITES_FILE, SiteListFile } from '../profiles/known-sites.ts';
@@ -23,9 +24,18 @@ export async function completeNodeName(
   among: 'reachable-first' | 'all' = 'reachable-first',
   port?: number,
 ): Promise<string> {
+  return isName(foldCase(host)) ? resolveNodeName(config, await fetchNodes(config, ''), host, among, port) : host;
+}
+
+/** Like `completeNodeName`, for a name without a site and a current list of all sites' nodes. */
+export function resolveNodeName(
+  config: ClientConfig,
+  response: access.ListNodesResponse,
+  host: string,
+  among: 'reachable-first' | 'all',
+  port: number | undefined,
+): string {
   const name = foldCase(host);
-  if (!isName(name)) return host;
-  const response = await fetchNodes(config, '');
   const { nodes, ports } = cacheNames(config, response);
   const isMatch = (node: string): boolean => node.startsWith(`${name}.`);
   const isReachable = among === 'reachable-first' && nodes.some(isMatch);

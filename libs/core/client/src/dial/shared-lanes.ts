@@ -1,9 +1,11 @@
-/** The lanes on which the background client carries the connections of other programs, such as ssh. */
+/** The lanes and channels on which the background client serves other programs, such as ssh. */
 import { resolve } from 'node:path';
+import { clientTransport } from '@xylem/net';
 import type { FileTlsSource } from '@xylem/pki';
 import { readForeignFile } from '@xylem/platform';
 import { describeSettings } from '../background/control.ts';
-import { assertLoggedIn, identityFiles, openIdentity } from '../cluster/root-proxy-client.ts';
+import { KeptChannel } from '../cluster/kept-channel.ts';
+import { assertLoggedIn, createChannel, identityFiles, openIdentity } from '../cluster/root-proxy-client.ts';
 import type { ClientConfig } from '../profiles/config.ts';
 import { ClientLanes } from './client-lanes.ts';
 
@@ -15,6 +17,7 @@ export interface SharedLanes {
 
 interface Entry extends SharedLanes {
   readonly config: ClientConfig;
+  readonly channel: KeptChannel;
   connections: number;
   /** Set while a lane is being opened ahead of its dial. */
   opening?: Promise<void> | undefined;
@@ -55,15 +58,24 @@ export class SharedLanePools {
     }
   }
 
+  /** Returns the channel of the login that is stored now. Throws a CommandError if it is missing or has expired. */
+  channelOf(config: ClientConfig): KeptChannel {
+    return this.#open(config).channel;
+  }
+
   reconnect(cause: string): void {
-    for (const { lanes } of this.#entries.values()) lanes.failAll(cause);
+    for (const { lanes, channel } of this.#entries.values()) {
+      lanes.failAll(cause);
+      channel.close();
+    }
   }
 
   /** Closes the lanes and credentials of replaced or removed logins, once they have no connections. */
   closeOutdated(): void {
-    for (const [key, { config, connections, lanes, tls }] of this.#entries) {
+    for (const [key, { config, connections, lanes, channel, tls }] of this.#entries) {
       if (connections > 0 || key === describeLogin(config)) continue;
       lanes.close();
+      channel.close();
       tls.close();
       this.#entries.delete(key);
     }
@@ -73,7 +85,8 @@ export class SharedLanePools {
     const key = describeLogin(config);
     const entry = this.#entries.getOrInsertComputed(key, () => {
       const tls = openIdentity(config);
-      return { config, tls, lanes: new ClientLanes(config, tls), connections: 0 };
+      const channel = new KeptChannel(() => createChannel(config, tls, clientTransport()));
+      return { config, tls, lanes: new ClientLanes(config, tls), channel, connections: 0 };
     });
     assertLoggedIn(entry.tls, config.identityDir);
     return entry;

@@ -19,11 +19,12 @@ export function markPartial(summary = 'the answer is incomplete', status: number
 }
 
 /** Throws a CommandError if `markPartial` was called since the last call, and `command` does not accept a part. */
-export function failIfPartial(command: Command): void {
+export function failIfPartial(command?: Command): void {
   const found = partial;
   partial = undefined;
   if (found === undefined) return;
-  const { allowPartial, requireComplete } = command.optsWithGlobals<{ allowPartial?: true; requireComplete?: true }>();
+  const { allowPartial, requireComplete } =
+    command?.optsWithGlobals<{ allowPartial?: true; requireComplete?: true }>() ?? {};
   if (requireComplete) throw new CommandError(found.status, found.summary);
   if (allowPartial ?? ['1', 'true'].includes(variable('XYLEM_ALLOW_PARTIAL') ?? '')) return;
   throw new CommandError(found.status, `${found.summary} (with --allow-partial, the exit status is 0)`);

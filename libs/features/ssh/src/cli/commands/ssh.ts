@@ -77,7 +77,7 @@ async function runSsh(self: Command, args: readonly string[], note: (text: strin
   const asked = readDestination(settings);
   const { port } = asked;
   const { setup, name: typed } = selectSetup(self, asked.host);
-  preconnectResident(setup.xylem);
+  preconnectResident(setup.xylem, !typed.includes('.'));
   await stopOutdatedSharing(setup.config.identityDir);
   const guess = prefetchCertificate(setup, typed, asked, note);
   const host = await completeNodeName(setup.config, typed, 'reachable-first', Number(port));
@@ -101,9 +101,8 @@ async function runSsh(self: Command, args: readonly string[], note: (text: strin
   const expiresAtMs =
     login === undefined ? 0 : Math.min(renewalTimeMs(login), readIdentityMetadata(plan.identityDir)?.notAfterMs ?? 0);
   const status = runPlan(plan, args, settings, note);
-  // Save the plan while ssh connects. A name without a site must be looked up every time, and a port-bound login
-  // needs a new socket for its signer.
-  if (host === typed && login !== undefined && login.portBound === undefined) cache?.save(plan, expiresAtMs);
+  // Save the plan while ssh connects. A port-bound login needs a new socket for its signer every time.
+  if (login !== undefined && login.portBound === undefined) cache?.save(plan, expiresAtMs);
   return status;
 }
 

@@ -1,7 +1,8 @@
 /**
  * The shell script through which ssh runs `xylem ssh-prepare` and `xylem connect --ssh` on Linux. It asks the resident
  * process, which is the background client, to do the command's work. If that process declines, the script runs the
- * command itself. The command `true --profile=NAME` asks it to open a lane.
+ * command itself. The command `true --profile=NAME` asks it to open a lane, and `true lookup --profile=NAME` also
+ * the channel on which it looks up names.
  *
  *     resident process   writes `PID FILE PIPE` to background/ssh: its descriptors of that file and of its request pipe
  *     script             writes `PID TIMER` to the request pipe; TIMER is a `sleep` whose output is the reply pipe
@@ -108,8 +109,10 @@ export function prepareLauncher(xylem: readonly string[]): readonly string[] {
 
 /**
  * Starts the resident process and makes it open a lane, while the caller looks up the node and obtains a certificate.
+ *
+ * @param expectsLookups Whether to open a channel too, for the user's next name without a site.
  */
-export function preconnectResident(xylem: readonly string[]): void {
+export function preconnectResident(xylem: readonly string[], expectsLookups = false): void {
   const [shell, script = ''] = prepareLauncher(xylem);
   if (shell === undefined || !existsSync('/proc/self/fd')) return;
   // Replace inherited descriptors with /dev/null, so that the resident process does not keep a caller's lock or pipe
@@ -120,7 +123,7 @@ export function preconnectResident(xylem: readonly string[]): void {
     inheritable.includes(at) ? empty : 'ignore',
   );
   // If the resident process declines, the script runs `true`.
-  const child = spawn(shell, [script, 'true', ...xylem.slice(-1)], { stdio });
+  const child = spawn(shell, [script, 'true', ...(expectsLookups ? ['lookup'] : []), ...xylem.slice(-1)], { stdio });
   closeSync(empty);
   child.on('error', () => undefined).unref();
 }

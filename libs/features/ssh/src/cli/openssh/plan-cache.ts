@@ -8,8 +8,8 @@ import { readdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { makePrivateDirectory, writeKeyFile } from '@xylem/pki';
 import { readTextOrEmpty } from '@xylem/platform';
+import { usesOnlyProfile } from '@xylem/client/background/caller';
 import { installedCommand, selfCommand } from '@xylem/client/host/self-command';
-import { DELEGATED_VARIABLE } from '@xylem/client/profiles/delegated-login';
 import { listProfileDirectories, profileAt, standardDirectory } from '@xylem/client/profiles/profiles';
 import { serviceEnvironment, variable } from '@xylem/client/terminal/config';
 import { hasWarned } from '@xylem/client/terminal/warn-once';
@@ -22,8 +22,6 @@ import type { SshSettings } from './program.ts';
 /** The files that a plan depends on, in the standard directory and in each profile's directory. */
 const SHARED_FILES = ['current-profile', 'background/ssh.sh', 'background/ssh-off'];
 const PROFILE_FILES = ['client.yaml', 'ca.pem', 'cert.pem', 'key.pem', 'login.sig', 'known-sites'];
-/** The variables that neither change Xylem's settings nor select a login outside the profiles. */
-const HARMLESS_VARIABLES: ReadonlySet<string> = new Set(['XYLEM_PROFILE', 'XYLEM_NO_RESIDENT']);
 /** Saving a plan deletes those that are older than the lifetime of an SSH certificate. */
 const KEPT_MS = 300_000;
 
@@ -111,14 +109,7 @@ export function isCacheable(flags: readonly string[], args: readonly string[], e
     first.startsWith('--') || (first.startsWith('-') && args.some((arg) => /^(?:-h|--help)$/.test(arg)));
   // A control socket on the command line may belong to an earlier user, which only `stopOutdatedSharing` detects.
   const namesSocket = args.some((arg) => /^-\w*S/.test(arg) || /ControlPath/i.test(arg));
-  const isSetting = (name: string): boolean =>
-    name === DELEGATED_VARIABLE || (name.startsWith('XYLEM_') && !HARMLESS_VARIABLES.has(name));
-  return (
-    /^(?:--profile[= ]\S+)?$/.test(flags.join(' ')) &&
-    !hasOwnOption &&
-    !namesSocket &&
-    !Object.keys(env).some(isSetting)
-  );
+  return usesOnlyProfile(flags, env) && !hasOwnOption && !namesSocket;
 }
 
 /** A plan holds a command, so root must not use another account's plans, as under `sudo -E`. False on Windows. */

@@ -47,6 +47,7 @@ export async function serveRequest(caller: Caller, options: ResidentServiceOptio
   if (name === 'connect' && values.ssh === true) return connect(caller, config, argument, flags, options);
   if (name !== 'true') decline();
   options.pools.preconnect(config, '');
+  if (argument === 'lookup') options.pools.channelOf(config).open();
   return STATUS.ok;
 }
 
