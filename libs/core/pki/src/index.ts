@@ -174,6 +174,7 @@ export {
   readKeyFile,
   readSecret,
   createKeyFile,
+  writeCacheFile,
   writeCertificateFile,
   writeKeyFile,
 } from './credentials/key-file.ts';

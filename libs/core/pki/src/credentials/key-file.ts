@@ -133,6 +133,11 @@ export function writeKeyFile(path: string, pem: string): void {
   write(path, pem, KEY_MODE);
 }
 
+/** Like `writeKeyFile`, but does not wait for the disk. After a power failure, the file may be missing or empty. */
+export function writeCacheFile(path: string, text: string): void {
+  write(path, text, KEY_MODE, replacing(path), false);
+}
+
 /** Writes a certificate with mode 0644, atomically. */
 export function writeCertificateFile(path: string, pem: string): void {
   write(path, pem, CERTIFICATE_MODE);
@@ -162,8 +167,8 @@ export function createKeyFile(path: string, pem: string): boolean {
   });
 }
 
-/** Writes a file atomically and durably. A root CA that the store refers to must survive a power failure. */
-function write(path: string, text: string, mode: number, publish = replacing(path)): boolean {
+/** Writes a file atomically, and by default durably. A root CA that the store refers to must survive a power failure. */
+function write(path: string, text: string, mode: number, publish = replacing(path), isDurable = true): boolean {
   const temporary = `${path}.${randomUUID()}.tmp`;
   try {
     const descriptor = openSync(temporary, USES_ACLS ? WINDOWS_CREATE_UNSHARED : 'wx', mode);
@@ -171,12 +176,12 @@ function write(path: string, text: string, mode: number, publish = replacing(pat
       if (USES_ACLS && mode === KEY_MODE) restrictAcl(temporary, 'file');
       // Unlike writeSync, this throws rather than writing partially when the disk is nearly full.
       writeFileSync(descriptor, text);
-      fsyncSync(descriptor);
+      if (isDurable) fsyncSync(descriptor);
     } finally {
       closeSync(descriptor);
     }
     const published = publish(temporary);
-    syncDirectory(dirname(path));
+    if (isDurable) syncDirectory(dirname(path));
     return published;
   } catch (error) {
     discard(temporary);

@@ -6,7 +6,7 @@ import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { sshFileName } from '@xylem/platform';
 import { portBoundSchema } from '@xylem/api';
-import { writeKeyFile } from '@xylem/pki';
+import { writeCacheFile } from '@xylem/pki';
 import * as z from 'zod';
 
 const cachedSshLogin = z.object({
@@ -51,7 +51,7 @@ export function writeCachedSshLogin(
   account: string | undefined,
 ): void {
   const { certificate } = findPortBound(login, account ?? login.logins[0]) ?? login;
-  writeKeyFile(filePath(identityDir, target), `# ${JSON.stringify(login)}\n${certificate}\n`);
+  writeCacheFile(filePath(identityDir, target), `# ${JSON.stringify(login)}\n${certificate}\n`);
 }
 
 /**
@@ -66,7 +66,7 @@ export function writeAccountCertificate(
 ): string {
   const bound = findPortBound(login, account);
   const name = `${sshFileName(target)}.${bound === undefined ? 'node' : 'port'}`;
-  writeKeyFile(join(identityDir, 'ssh', `${name}-cert.pub`), `${(bound ?? login).certificate}\n`);
+  writeCacheFile(join(identityDir, 'ssh', `${name}-cert.pub`), `${(bound ?? login).certificate}\n`);
   return name;
 }
 

@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { foldHostName } from '@xylem/base';
-import { makePrivateDirectory, writeKeyFile } from '@xylem/pki';
+import { makePrivateDirectory, writeCacheFile } from '@xylem/pki';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { permanentDirectory, profileAt } from '@xylem/client/profiles/profiles';
 import { sshMatchCommand } from '@xylem/client/terminal/quoting';
@@ -64,8 +64,9 @@ function write(directory: string, host: string, name: string, criteria: string, 
   const file = join(directory, `${name}-${hash('sha256', host).slice(0, 24)}.conf`);
   const text = `Match host ${host}${criteria}\n${lines.join('')}`;
   const modifiedAtMs = statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0;
-  // Skip rewriting a recent, identical file, because a synced write takes longer than a command on a shared connection.
-  if (readForeignFile(file) !== text || readFileClock(directory) - modifiedAtMs > KEPT_MS / 2) writeKeyFile(file, text);
+  // Skip rewriting a recent, identical file, because some file systems flush a file that replaces another.
+  if (readForeignFile(file) !== text || readFileClock(directory) - modifiedAtMs > KEPT_MS / 2)
+    writeCacheFile(file, text);
 }
 
 /**

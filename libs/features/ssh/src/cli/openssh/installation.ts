@@ -104,15 +104,17 @@ function readState(): State | undefined {
 
 function writeState(state: State): void {
   const others = joinPatterns(state.otherHosts.map((host) => `!${host}`)).slice(0, 1);
-  const shortNames = [
-    ['*.*', '!*.*.*', '!*.??', ...COMMON_DOMAINS.map((domain) => `!*.${domain}`)].join(),
+  const domains = ['??', ...COMMON_DOMAINS].map((domain) => `!*.${domain}`).join();
+  const learned = [
     ...joinPatterns(state.sites.map((site) => `*.${site}`)).map((list) => `${list},!*.*.*`),
     ...joinPatterns(state.dnsPatterns),
   ];
+  const shortNames = [['*.*', '!*.*.?*', ...withFinalDots(domains)].join(), ...learned.flatMap(withFinalDots)];
   // Match full names first. Preparing a short name rewrites it to its full name, which would otherwise match again.
+  // Keep the blocks few, because ssh reads all host files for each block, and runs their commands.
   const lists = [
-    ...withFinalDots('*.*.xylem.internal,*.*.xylem-*.internal'),
-    ...shortNames.flatMap(withFinalDots).map((list) => [list, ...others].join()),
+    withFinalDots('*.*.xylem.internal,*.*.xylem-*.internal').join(),
+    ...shortNames.map((list) => [list, ...others].join()),
   ];
   const blocks = lists.map((list) => formatPrepareBlock(list, state.command, sshInstallationPath('hosts')));
   writeKeyFile(sshInstallationPath('config'), HEADER + blocks.join(''));
@@ -151,7 +153,8 @@ export function rememberOtherHost(host: string): void {
 export function addSshPatterns(identityDir: string, sites: readonly string[], dnsPatterns: readonly string[]): void {
   const state = readState();
   if (state === undefined || profileAt(identityDir) === undefined) return;
-  const likeDomains = sites.filter((site) => site.length === 2 || COMMON_DOMAINS.includes(site));
+  // The pattern for two-letter domains also excludes a one-letter site with a final dot.
+  const likeDomains = sites.filter((site) => site.length <= 2 || COMMON_DOMAINS.includes(site));
   const known = new Set([...state.sites, ...state.dnsPatterns]);
   if ([...likeDomains, ...dnsPatterns].every((each) => known.has(each))) return;
   writeState({ ...state, sites: merge(likeDomains, state.sites), dnsPatterns: merge(dnsPatterns, state.dnsPatterns) });

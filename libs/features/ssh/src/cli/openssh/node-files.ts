@@ -53,14 +53,15 @@ export function saveHostKey(config: ClientConfig, target: string, key: Buffer): 
   makePrivateDirectory(join(config.identityDir, 'ssh'));
   const ageOf = (line: string): number => Math.abs(Date.now() - Number(/ xylem-(\d+)$/.exec(line)?.[1]));
   const lines = readKnownHosts(file).filter((line) => line !== '');
-  const others = lines.filter((line) => ageOf(line) < HOST_KEY_KEPT_MS && !line.includes(key.toString('base64')));
-  // Avoid a slow synced write if the file holds only this key and the entry is not close to expiring.
   const isSaved = lines.some((line) => line.includes(key.toString('base64')));
-  if (isSaved && lines.length === 1 && ageOf(lines[0] ?? '') < HOST_KEY_KEPT_MS / 2) {
-    utimesSync(file, new Date(), new Date());
-    return undefined;
+  // A file with one key has that key's last use as its modification time, which saves a slow synced write.
+  if (!isSaved || lines.length > 1) {
+    const usedAt = ` xylem-${Math.round(hostKeyModifiedAt(config, `${node}.${leaf}:${port}`))}`;
+    const stamped = lines.length === 1 ? lines.map((line) => line.replace(/ xylem-\d+$/, usedAt)) : lines;
+    const others = stamped.filter((line) => ageOf(line) < HOST_KEY_KEPT_MS && !line.includes(key.toString('base64')));
+    writeKeyFile(file, [`${name} ${sshKeyLine(key, `xylem-${Date.now()}`)}`, ...others, ''].join('\n'));
   }
-  writeKeyFile(file, [`${name} ${sshKeyLine(key, `xylem-${Date.now()}`)}`, ...others, ''].join('\n'));
+  utimesSync(file, new Date(), new Date());
   const earlier = lines
     .flatMap((line) => / (AAAA\S+)/.exec(line)?.[1] ?? [])
     .map((text) => Buffer.from(text, 'base64'));

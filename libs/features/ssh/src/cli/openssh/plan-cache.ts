@@ -6,7 +6,7 @@
 import { hash } from 'node:crypto';
 import { readdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { makePrivateDirectory, writeKeyFile } from '@xylem/pki';
+import { makePrivateDirectory, writeCacheFile } from '@xylem/pki';
 import { readTextOrEmpty } from '@xylem/platform';
 import { usesOnlyProfile } from '@xylem/client/background/caller';
 import { installedCommand, selfCommand } from '@xylem/client/host/self-command';
@@ -60,7 +60,7 @@ export class PlanCache {
       const saved = join(this.#directory, this.#hash);
       makePrivateDirectory(this.#directory);
       const fields = [expiresAtMs, readCertificateVersion(plan), identityDir, target, rejection, ...options];
-      writeKeyFile(saved, fields.join('\0'));
+      writeCacheFile(saved, fields.join('\0'));
       // Use the clock that stamps the files, which may be a file server's.
       const oldestMs = statSync(saved).mtimeMs - KEPT_MS;
       for (const file of readdirSync(this.#directory).map((name) => join(this.#directory, name)))
