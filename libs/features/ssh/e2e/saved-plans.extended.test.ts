@@ -23,7 +23,7 @@ test('xylem ssh reuses its plan', async (suite) => {
     ['xylem --profile default ssh -T root@db.berlin', 'saved'],
     ['xylem ssh web.berlin.xylem.internal', 'saved'],
     ['XYLEM_NO_RESIDENT=1 xylem ssh web.berlin', 'saved'],
-    ['xylem ssh web', 'planned'],
+    ['xylem ssh web', 'saved'],
     [`xylem --root ${root} ssh web.berlin`, 'planned'],
     ['xylem --identity-dir .config/xylem ssh web.berlin', 'planned'],
     ['xylem ssh -S none web.berlin', 'planned'],
