@@ -351,6 +351,7 @@ function openUpdates(
       shares: shares.encoded,
       isOnHold: store.mirror.get(HOLD_KEY) !== undefined || undefined,
     }),
+    groups: () => activePolicy.rules.groups,
     labels: () => activePolicy.rules.policy.siteLabels,
     isDeactivated: (identity) => callers.isDeactivated(identity),
     browserKeys,
@@ -455,7 +456,7 @@ function startAcme(
 
 /** Encodes the active policy for root proxies. */
 function encodePolicy(activePolicy: ActivePolicy, { appPins, http2 }: AppStores): Omit<SecurityPolicyFields, 'shares'> {
-  const { version, distributed, userLogins, appsWithOptions, groups } = activePolicy.rules;
+  const { version, distributed, userLogins, appsWithOptions } = activePolicy.rules;
   return {
     policyVersion: BigInt(version),
     isRolledBack: activePolicy.isHeld || undefined,
@@ -479,7 +480,6 @@ function encodePolicy(activePolicy: ActivePolicy, { appPins, http2 }: AppStores)
         approvedBy: record.decidedBy ?? '',
         originalId: getOriginalId(record),
       })),
-    groups: [...groups].sort(([a], [b]) => (a < b ? -1 : 1)).map(([user, own]) => ({ user, groups: [...own] })),
     ...encodePublications(activePolicy.servedPublications),
   };
 }

@@ -133,11 +133,17 @@ export class StoreMirror {
   }
 
   #decode<Record>(key: string, text: string, decoder: (text: string) => Record): Record {
-    const known = this.#decoded.get(key);
-    if (known?.text === text && known.decoder === decoder) return known.record as Record;
+    const known = this.findDecoded(key, text, decoder);
+    if (known !== undefined) return known;
     const record = decoder(text);
     this.#decoded.set(key, { text, decoder, record });
     return record;
+  }
+
+  /** Returns what `decode` has made of this very text, if anything. */
+  findDecoded<Record>(key: string, text: string, decoder: (text: string) => Record): Record | undefined {
+    const known = this.#decoded.get(key);
+    return known?.decoder === decoder && known.text === text ? (known.record as Record) : undefined;
   }
 
   /** Applies `decode` to the records under `prefix`, in key order. */

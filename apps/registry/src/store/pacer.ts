@@ -11,3 +11,13 @@ export function createPacer(): () => Promise<void> {
     pauseAt = performance.now() + SLICE_MS;
   };
 }
+
+/** Runs a computation that yields between its steps, and lets other requests run in between. */
+export async function runPaced<Result>(steps: Iterator<void, Result>): Promise<Result> {
+  const pace = createPacer();
+  for (;;) {
+    const step = steps.next();
+    if (step.done === true) return step.value;
+    await pace();
+  }
+}

@@ -131,7 +131,7 @@ class Store implements RegistryStore {
     const reads: VersionedRecord<Record>[] = [];
     for await (const { kvs } of this.#pages(prefix, endOfPrefix(prefix))) {
       for (const { key, value, modRevision, lease } of kvs) {
-        const record = decode(value);
+        const record = this.mirror.findDecoded(key, value, decode) ?? decode(value);
         if (record !== undefined) reads.push({ key, record, modRevision, lease });
       }
     }

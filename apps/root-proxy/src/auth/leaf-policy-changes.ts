@@ -2,7 +2,14 @@
 import { isDeepStrictEqual } from 'node:util';
 import { formatTarget } from '@xylem/base';
 import type { SiteLabelMap } from '@xylem/policy/labels';
-import { decodeAppsWithOptions, mergeGroupMembers, slicePolicyForLeaf, listUpstreams } from '@xylem/policy';
+import {
+  decodeAppsWithOptions,
+  findLeafRules,
+  isShareSite,
+  listChangedKeys,
+  slicePolicyForLeaf,
+  listUpstreams,
+} from '@xylem/policy';
 import type { Policy, Rule } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import { readReceivedPolicy } from '@xylem/proxy/auth/received-policy';
@@ -104,39 +111,39 @@ export function findAffectedLeaves(
   // unknown here, so any leaf cluster may be affected.
   if (after.version !== before.version && after.version !== before.version + 1) return EVERY_LEAF;
   if (after.userLoginsDigest !== before.userLoginsDigest) return EVERY_LEAF;
-  const old = mergeGroupMembers(before.policy, before.groups);
-  const current = mergeGroupMembers(after.policy, after.groups);
+  const [old, current] = [before.policy, after.policy];
   if (old.cutOpenConnections !== current.cutOpenConnections) return EVERY_LEAF;
   if (old.recordingRecipients?.join() !== current.recordingRecipients?.join()) return EVERY_LEAF;
   const oldRules = indexByName(old.rules);
   const currentRules = indexByName(current.rules);
   if (oldRules.size !== old.rules.length || currentRules.size !== current.rules.length) return EVERY_LEAF;
 
-  const changedGroups = findChangedGroups(old, current);
+  const changedGroups = findChangedGroups(before, after);
   /** Names of the rules that are the same in every respect. */
   const unchanged = new Set<string>();
   /** Names of the rules that differ only in the leaf clusters to which they apply. */
   const moved = new Set<string>();
   for (const rule of current.rules) {
     const previous = oldRules.get(rule.name);
-    if (previous === undefined || !isDeepStrictEqual({ ...previous, leaves: [] }, { ...rule, leaves: [] })) continue;
+    if (previous === undefined) continue;
     if (rule.subjects.some((subject) => subject.kind === 'group' && changedGroups.has(subject.group))) continue;
-    (isDeepStrictEqual(previous.leaves, rule.leaves) ? unchanged : moved).add(rule.name);
+    if (previous === rule || isDeepStrictEqual(previous, rule)) unchanged.add(rule.name);
+    else if (isDeepStrictEqual({ ...previous, leaves: [] }, { ...rule, leaves: [] })) moved.add(rule.name);
   }
   const removed = withoutRules(old, unchanged);
   const added = withoutRules(current, unchanged);
   const withChangedApps = findLeavesWithChangedApps(before, after);
   return (leaf) => {
     if (withChangedApps.has(leaf)) return true;
-    const had = listRuleNames(removed, leaf);
     const has = listRuleNames(added, leaf);
-    return !isDeepStrictEqual(had, has) || has.some((name) => !moved.has(name));
+    return has.some((name) => !moved.has(name)) || listRuleNames(removed, leaf).join() !== has.join();
   };
 }
 
 /** Returns the leaf clusters in which an upstream has gained its first app or lost its last. Their agents check it. */
 function findLeavesWithChangedApps(before: LeafPolicyInputs, after: LeafPolicyInputs): ReadonlySet<string> {
-  if (before.version === after.version) return new Set();
+  const hasSameApps = before.policy.apps === after.policy.apps && before.appsWithOptions === after.appsWithOptions;
+  if (hasSameApps || before.version === after.version) return new Set();
   const indexUpstreams = ({ policy, appsWithOptions = '' }: LeafPolicyInputs): ReadonlyMap<string, string> => {
     const apps = [...(policy.apps?.values() ?? []), ...decodeAppsWithOptions(appsWithOptions).apps.values()];
     return new Map(apps.flatMap(listUpstreams).map((app) => [formatTarget(app), app.leaf]));
@@ -151,16 +158,21 @@ function indexByName(rules: readonly Rule[]): ReadonlyMap<string, Rule> {
   return new Map(rules.map((rule) => [rule.name, rule]));
 }
 
-function findChangedGroups({ groups: old }: Policy, { groups: current }: Policy): ReadonlySet<string> {
-  const names = new Set([...old.keys(), ...current.keys()]);
-  return new Set([...names].filter((name) => !isDeepStrictEqual(old.get(name), current.get(name))));
+/** Returns the groups whose members differ, or that only one of the policies defines. */
+function findChangedGroups(before: LeafPolicyInputs, after: LeafPolicyInputs): ReadonlySet<string> {
+  const changed = new Set(listChangedKeys(before.policy.groups, after.policy.groups));
+  for (const user of listChangedKeys(before.groups, after.groups))
+    for (const group of new Set(before.groups.get(user)).symmetricDifference(new Set(after.groups.get(user))))
+      changed.add(group);
+  return changed;
 }
 
-/** Returns the policy without the named rules. Groups are removed too, to speed up computing each leaf policy. */
+/** Returns the policy without the named rules, and without those that no leaf policy has. */
 function withoutRules(policy: Policy, names: ReadonlySet<string>): Policy {
-  return { ...policy, groups: new Map(), rules: policy.rules.filter(({ name }) => !names.has(name)) };
+  const rules = policy.rules.filter(({ name, requestable }) => !names.has(name) && requestable === undefined);
+  return { ...policy, groups: new Map(), rules };
 }
 
 function listRuleNames(policy: Policy, leaf: string): readonly string[] {
-  return slicePolicyForLeaf(policy, leaf).rules.map(({ name }) => name);
+  return isShareSite(leaf) ? [] : findLeafRules(policy, leaf).map(({ name }) => name);
 }

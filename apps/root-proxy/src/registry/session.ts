@@ -16,7 +16,8 @@ import { CAPABILITIES } from '@xylem/policy';
 import { now } from '@xylem/proxy/clock';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 
-/** Maximum message size, which must fit the full view of a large deployment. */
+/** Maximum message size, which must fit the full view of a large deployment. */ import { GroupUpdateAssembler } from './group-updates.ts';
+
 const MAX_MESSAGE_BYTES = 16 * 1_024 * 1_024;
 const CONNECT_TIMEOUT_MS = 4_000;
 /**
@@ -188,10 +189,14 @@ export class RegistrySession implements ProxySession {
     );
     this.#stream = stream;
     const offers = { capabilities: { names: [...CAPABILITIES] }, answersApiCalls: true, confirmsChanges: true };
-    stream.send({ kind: { $case: 'hello', value: { ...hello, ...offers } } });
+    stream.send({ kind: { $case: 'hello', value: { ...hello, ...offers, readsGroupUpdates: true } } });
+    const groups = new GroupUpdateAssembler();
     for await (const message of stream) {
       this.#heardAt = now();
-      if (!this.#over) received(message);
+      const complete = groups.receive(message);
+      // Many large updates can arrive at once, and the stream decodes each when it is read.
+      if (complete === undefined) await yieldToEventLoop();
+      else if (!this.#over) received(complete);
     }
     const end = await stream.closed;
     return this.#ended(end.kind === 'ended' ? 'the registry ended the session' : end.detail);

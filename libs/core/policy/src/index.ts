@@ -19,6 +19,7 @@ export {
 export { describeClientLosses, describeLosses, displacesPublication } from './diff/losses.ts';
 export type { AppsChange, PublicationSummary } from './diff/losses.ts';
 export { findBlankPolicyProblem, formatPolicyProblem, readNewPolicy, readPolicy } from './file/read-policy.ts';
+export { foldPolicyText, preparePolicyText } from './file/policy-text.ts';
 export { parseRecordingRecipient as parseAgeRecipient } from './file/recordings.ts';
 export { HIDDEN_HEADER_VALUE, findRedactedHeaders, redactPolicyText, replaceHeaderValues } from './file/redaction.ts';
 export type { RequestHeader } from './file/redaction.ts';
@@ -82,6 +83,7 @@ export type { AgentOffer } from './rules/closed-names.ts';
 export { HostIndex, isLoopbackLabel } from './rules/hosts.ts';
 export type { AddressReport, HostPort } from './rules/hosts.ts';
 export { isClusterTarget, isKubernetesSystemName, KUBERNETES_NODE, KUBERNETES_PORT } from './rules/kubernetes.ts';
+export { buildGroupUpdates, isSameList, listChangedKeys } from './rules/memberships.ts';
 export { findMfaDenial, MFA_REMEDY, requiresMfaToLogIn, usesMfa } from './rules/mfa.ts';
 export {
   evaluatePolicyWithAliases,

@@ -12,7 +12,7 @@ import type { Policy } from './rules/types.ts';
 import { describeClientLosses, describeLosses } from './diff/losses.ts';
 import type { PublicationSummary } from './diff/losses.ts';
 
-export { diffAccess } from './diff/diff-state.ts';
+export { diffAccess, diffAccessInSteps } from './diff/diff-state.ts';
 export type { AccessState } from './diff/diff-state.ts';
 export { sortByRisk } from './diff/risk.ts';
 export type { AccessRisk } from './diff/risk.ts';

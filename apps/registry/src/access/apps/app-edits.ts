@@ -1,6 +1,6 @@
 /** Changes one app in the text of the policy, and leaves the other lines as they are. */
 import { hash } from 'node:crypto';
-import { suggest } from '@xylem/base';
+import { isRecord, suggest } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { APP_KEYS, appSchema, formatSubject } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
@@ -127,6 +127,13 @@ export function removeApp(policy: YamlText, host: string): YamlText {
 export function makeExclusive(policy: YamlText, host: string): YamlText {
   const options = [{ name: 'exclusive', values: ['true'] }];
   return putApp(policy, { host, upstream: '', options, allow: [], openTo: [], disallow: [], isUpdate: true });
+}
+
+/** Returns a test for the entries of the policy's text that the edits of an app use: the app and its own rules. */
+export function matchEntriesOfApp(host: string): (entry: unknown) => boolean {
+  const names: readonly unknown[] = nameRules(host);
+  return (entry) =>
+    isRecord(entry) && (names.includes(entry['name']) || Object.keys(entry).some((key) => key.toLowerCase() === host));
 }
 
 /** Returns the names of an app's own rules. The hash avoids collisions with other apps' rules and hand-written rules. */

@@ -14,8 +14,7 @@ import {
   listUpstreams,
 } from '@xylem/policy';
 import type { ExposedApp, WebApp } from '@xylem/policy';
-import { diffAccess } from '@xylem/policy/review';
-import type { YamlText } from '@xylem/service/yaml-text';
+import { diffAccessInSteps } from '@xylem/policy/review';
 import { selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { RegistryRunner } from '@xylem/discovery';
@@ -28,7 +27,7 @@ import { describeKnownAgent, listFailedAppChecks } from '../../machines/inventor
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { readState } from '../policy/access-forms.ts';
 import { findAppKey } from '../policy/app-key.ts';
-import { listOwnSubjects, makeExclusive, putApp, removeApp } from './app-edits.ts';
+import { listOwnSubjects, makeExclusive, matchEntriesOfApp, putApp, removeApp } from './app-edits.ts';
 import { findOldAppAgents } from '../policy/listed-nodes.ts';
 import {
   describePublishedHost,
@@ -42,7 +41,9 @@ import type { PolicyStore } from '../policy/policies.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import type { PublicationService } from '../publications/publications.ts';
 import { assertStaysClosed } from '../policy/opened-ports.ts';
+import { runPaced } from '../../store/pacer.ts';
 import { editPolicyText } from '../policy/policy-editor.ts';
+import type { PolicyEdit } from '../policy/policy-editor.ts';
 import { findAppProblem, findUpstreamProblem } from './upstream-problem.ts';
 import type { ReportingAgent } from './upstream-problem.ts';
 import type { OpenIdClients } from '../openid/clients.ts';
@@ -146,8 +147,8 @@ export class AppService {
   ): Promise<admin.EditPolicyResponse> {
     const { activePolicy } = this.#deps;
     const { before, text, baseVersion, version, managedBy, lines, warnings } = await this.#put(app, caller, conditions);
-    const [earlier, later] = [readState({ text: before }, activePolicy), readState({ text }, activePolicy)];
-    const { changes, omitted, incomplete } = diffAccess(earlier, later, Date.now());
+    const [earlier, later] = [readState(before, activePolicy), readState(text, activePolicy)];
+    const { changes, omitted, incomplete } = await runPaced(diffAccessInSteps(earlier, later, Date.now()));
     return {
       baseVersion: BigInt(baseVersion),
       version: BigInt(version),
@@ -167,13 +168,13 @@ export class AppService {
   ): Promise<AppEdit> {
     const { activePolicy, publications } = this.#deps;
     const host = readAppHost(request.host);
-    const edit = (policy: YamlText): YamlText => {
+    const edit: PolicyEdit['change'] = (policy, toWhole) => {
       const exists = findAppKey(policy, host) !== undefined;
       if (request.isUpdate && !exists) throw missingAppError(host);
       if (!request.isUpdate) this.#assertFree(host, exists);
       const draft = putApp(policy, { ...request, host });
       if (request.mustBeShareable === true)
-        publications.checkSharing(callerName, host, readState(draft, activePolicy).policy);
+        publications.checkSharing(callerName, host, readState(toWhole(draft), activePolicy).policy);
       return draft;
     };
     const edited = await this.#edit(host, actor, edit, conditions);
@@ -218,7 +219,7 @@ export class AppService {
   async #edit(
     host: string,
     actor: string,
-    edit: (policy: YamlText) => YamlText,
+    edit: PolicyEdit['change'],
     { expectedVersion, checkOnly = false }: EditConditions = {},
   ): Promise<AppEdit> {
     const { activePolicy, publications, store } = this.#deps;
@@ -226,20 +227,23 @@ export class AppService {
     let heirs: readonly ExposedApp[] = [];
     let before = '';
     // The apps that stay on the port of an exclusive app keep it closed, and so keep their identity headers.
-    const change = (policy: YamlText): YamlText => {
-      before = policy.text;
-      const edited = edit(policy);
-      if (activePolicy.rules.policy.apps?.get(host)?.options?.exclusive !== 'true') return edited;
-      heirs = listExposedApps(readApps(policy.text), readApps(edited.text)).filter(({ isSideEffect }) => isSideEffect);
+    const isExclusive = (): boolean => activePolicy.rules.policy.apps?.get(host)?.options?.exclusive === 'true';
+    const belongs = matchEntriesOfApp(host);
+    const needs: PolicyEdit['needs'] = (section, entry) => (section === 'apps' && isExclusive()) || belongs(entry);
+    const change: PolicyEdit['change'] = (policy, toWhole) => {
+      before = toWhole(policy);
+      const edited = edit(policy, toWhole);
+      if (!isExclusive()) return edited;
+      heirs = listExposedApps(readApps(before), readApps(toWhole(edited))).filter(({ isSideEffect }) => isSideEffect);
       const closed = heirs.reduce((text, heir) => makeExclusive(text, heir.host), edited);
-      assertStaysClosed(activePolicy, store.mirror, host, closed.text);
+      assertStaysClosed(activePolicy, store.mirror, host, toWhole(closed));
       return closed;
     };
     const listKeys = (): string[] =>
       publications.listAppKeys(host).flatMap(({ keys = [] }) => keys.map(({ name }) => name));
     const keys = listKeys();
     const shared = listPublications(activePolicy.users).filter(({ isApp }) => isApp);
-    const edited = await editPolicyText(this.#deps, { actor, change, expectedVersion, checkOnly });
+    const edited = await editPolicyText(this.#deps, { actor, needs, change, expectedVersion, checkOnly });
     const warnings = [
       ...edited.warnings,
       ...heirs.map((heir) => `${heir.host} becomes exclusive, so that ${heir.upstream} stays closed`),

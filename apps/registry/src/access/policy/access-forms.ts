@@ -2,16 +2,17 @@
 import { isAdmin, mayAudit, parseRuleSubject, readPolicy } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import { diffAccess } from '@xylem/policy/review';
+import { diffAccessInSteps } from '@xylem/policy/review';
 import type { AccessState } from '@xylem/policy/review';
 import type { YamlText } from '@xylem/service/yaml-text';
 import type { admin } from '@xylem/wire/admin';
 import { hasAdministrator } from './administrators.ts';
+import { runPaced } from '../../store/pacer.ts';
 import { getUserGroups } from '../../store/records/user-record.ts';
 import type { ActivePolicy } from './active-policy.ts';
 import { editPolicyText } from './policy-editor.ts';
 import type { PolicyEditServices } from './policy-editor.ts';
-import { grantAccess, revokeAccess, setRole } from './rule-edits.ts';
+import { grantAccess, mayBeRevoked, revokeAccess, setRole } from './rule-edits.ts';
 import { setSharing } from './sharing-edits.ts';
 import { listJoinedSites } from '../../machines/inventory/joined-agents.ts';
 import { describeUnknownTarget } from './unknown-targets.ts';
@@ -29,27 +30,29 @@ export async function editAccess(
   const isAdministered = ({ policy }: AccessState): boolean =>
     hasAdministrator(activePolicy.users, { policy, hasSingleSignOn, nowMs: Date.now() });
   const grant = request.grant ?? request.grantOnRequest?.grant;
-  let diff: ReturnType<typeof diffAccess> | undefined;
+  let states: readonly [AccessState, AccessState] | undefined;
   let roleWarnings: readonly string[] = [];
-  const change = (text: YamlText): YamlText => {
-    const before = readState(text, activePolicy);
+  const change = (text: YamlText, toWhole: (text: YamlText) => string): YamlText => {
+    const before = readState(toWhole(text), activePolicy);
     const edited = applyEdit(text, before, request);
-    const after = readState(edited, activePolicy);
+    const after = readState(toWhole(edited), activePolicy);
     if (isAdministered(before) && !isAdministered(after) && request.role?.force !== true)
       throw new RegistryRequestError(
         'invalid',
         'no administrator would remain',
         'first give the role to someone else who can sign in',
       );
-    diff = diffAccess(before, after, Date.now());
+    states = [before, after];
     if (request.role) roleWarnings = warnOfRole(request.role, after);
     return edited;
   };
   const { baseVersion, version, managedBy, lines, warnings } = await editPolicyText(services, {
     ...request,
     actor,
+    needs: (_, entry) => request.revoke !== undefined && mayBeRevoked(entry, request.revoke),
     change,
   });
+  const diff = states && (await runPaced(diffAccessInSteps(...states, Date.now())));
   return {
     baseVersion: BigInt(baseVersion),
     version: BigInt(version),
@@ -88,8 +91,9 @@ function checkSubject<Edit extends { readonly subject: string }>(edit: Edit, { p
   if (parsed.value === undefined)
     throw new RegistryRequestError('invalid', 'every connection needs a login', 'name a user, a group or everyone');
   if (parsed.value.kind !== 'user' || edit.subject.startsWith('user:') || users.has(parsed.value.user)) return edit;
-  const groups = [...policy.groups.keys(), ...[...users.values()].flatMap((each) => each ?? [])];
-  const group = groups.find((each) => each.toLowerCase() === edit.subject.toLowerCase());
+  const groups = new Set(policy.groups.keys());
+  for (const own of users.values()) for (const each of own ?? []) groups.add(each);
+  const group = groups.values().find((each) => each.toLowerCase() === edit.subject.toLowerCase());
   if (group === undefined) return edit;
   throw new RegistryRequestError(
     'invalid',
@@ -98,7 +102,7 @@ function checkSubject<Edit extends { readonly subject: string }>(edit: Edit, { p
   );
 }
 
-export function readState({ text }: Pick<YamlText, 'text'>, { users, rules }: ActivePolicy): AccessState {
+export function readState(text: string, { users, rules }: ActivePolicy): AccessState {
   const read = readPolicy(text);
   if (!read.ok)
     throw new RegistryRequestError(

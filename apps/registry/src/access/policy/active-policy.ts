@@ -9,6 +9,8 @@ import {
   resolveAppKey,
   findNextExpiry,
   isAdmin,
+  isSameList,
+  listChangedKeys,
   mayAudit,
   withRouteRules,
 } from '@xylem/policy';
@@ -46,7 +48,7 @@ export interface AccessSnapshot {
   readonly distributed: string;
   /** The web apps that use HTTPS or options, as JSON. These apps are not included in `distributed`. */
   readonly appsWithOptions: string;
-  /** Group memberships by user name. Users without groups are omitted. */
+  /** Group memberships by user name. Users without groups are omitted. A list is replaced only if it changes. */
   readonly groups: ReadonlyMap<string, readonly string[]>;
   /** The additional SSH accounts from user records, by user name. Users without any are omitted. */
   readonly userLogins: ReadonlyMap<string, readonly string[]>;
@@ -480,8 +482,10 @@ export class ActivePolicy {
     const nowMs = this.#hooks.now();
     const groups = new Map<string, readonly string[]>();
     for (const record of this.#users) {
-      const own = [...getUserGroups(record, nowMs), ...this.#unconfirmed.of(record, nowMs)];
-      if (own.length > 0) groups.set(record.name, own);
+      const [confirmed, unconfirmed] = [getUserGroups(record, nowMs), this.#unconfirmed.of(record, nowMs)];
+      const own = unconfirmed.length === 0 ? confirmed : [...confirmed, ...unconfirmed];
+      const known = this.#rules.groups.get(record.name);
+      if (own.length > 0) groups.set(record.name, known !== undefined && isSameList(known, own) ? known : own);
     }
     return groups;
   }
@@ -508,10 +512,5 @@ function indexUserLogins(users: Iterable<UserRecord>): AccessSnapshot['userLogin
 }
 
 function sameGroups(a: ReadonlyMap<string, readonly string[]>, b: ReadonlyMap<string, readonly string[]>): boolean {
-  if (a.size !== b.size) return false;
-  for (const [user, groups] of a) {
-    const others = b.get(user);
-    if (others?.length !== groups.length || groups.some((group, index) => group !== others[index])) return false;
-  }
-  return true;
+  return listChangedKeys(a, b).length === 0;
 }

@@ -37,8 +37,8 @@ for (const [what, before, after, words, affected] of [
   ['a changed header', app('s3cret'), app('s3cret2'), /^no access changes$/, []],
   ['replacing an unreadable policy', 'future: s3cret', rule('bob'), /^user:bob gains/, ['bob']],
 ] as const)
-  test(`the summary of ${what}`, () => {
-    const result = summarizePolicyChange([before, after], USERS, 0);
+  test(`the summary of ${what}`, async () => {
+    const result = await summarizePolicyChange([before, after], USERS, 0);
     assert.match(result.summary?.join('; ') ?? '', words);
     assert.deepEqual(
       result.affected,
@@ -47,10 +47,10 @@ for (const [what, before, after, words, affected] of [
     assert.doesNotMatch(JSON.stringify(result), /s3cret/);
   });
 
-test('only the changed lines and their neighbours are kept', () => {
+test('only the changed lines and their neighbours are kept', async () => {
   const text = (edge: string): string =>
     [edge, ...'abcdefg'.split(''), edge].map((line) => `# ${line}\n`).join('') + NONE;
-  const { diff } = summarizePolicyChange([text('old'), text('new')], [], 0);
+  const { diff } = await summarizePolicyChange([text('old'), text('new')], [], 0);
   assert.equal(diff?.join('|'), `-# old|+# new| # a| # b| ...| # f| # g|-# old|+# new| ${NONE}`);
 });
 

@@ -2,16 +2,16 @@
 import { ANY_USER } from '@xylem/audit';
 import type { ChangeSummary } from '@xylem/audit';
 import { formatAccessChange, formatTarget, truncate } from '@xylem/base';
-import { BoundedMap } from '@xylem/base/bounded-map';
 import { lineDiff } from '@xylem/base/line-diff';
 import { POLICY_KEY, USERS_PREFIX } from '@xylem/pki';
 import { readPolicy, redactPolicyText, formatRoutes } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import type { SiteLabels } from '@xylem/policy/labels';
-import { diffAccess } from '@xylem/policy/review';
+import { diffAccess, diffAccessInSteps } from '@xylem/policy/review';
 import type { AccessState } from '@xylem/policy/review';
 import type { resources } from '@xylem/wire/admin';
 import type { StoreMirror } from '../../store/mirror.ts';
+import { runPaced } from '../../store/pacer.ts';
 import { decodePolicyRecord } from '../../store/records/policy-record.ts';
 import { decodeUser, getUserGroups } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
@@ -26,10 +26,10 @@ interface AccessChanges {
 
 /** Stands for a missing or unreadable policy, which denies everything. */
 const NO_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
+/** A directory can change thousands of users in a row. Beyond this, a summary would have hundreds of sentences anyway. */
+const MAX_USER_STEPS = 200_000;
 const CONTEXT_LINES = 2;
 const MAX_LINE_CHARACTERS = 1_000;
-/** Parsing a policy blocks the event loop for up to 250 ms. */
-const parsed = new BoundedMap<string, Policy>(2);
 
 /** @param affected The users whose access changes. */
 export function summarizeAccess(access: AccessChanges, affected: ReadonlySet<string>): ChangeSummary {
@@ -40,14 +40,16 @@ export function summarizeAccess(access: AccessChanges, affected: ReadonlySet<str
   };
 }
 
-export function summarizePolicyChange(
+export async function summarizePolicyChange(
   texts: Pair<string>,
   records: readonly UserRecord[],
   nowMs: number,
-): ChangeSummary {
+): Promise<ChangeSummary> {
   const [before, after] = [parse(texts[0]), parse(texts[1])];
   const [users, affected] = [listEnabled(records, nowMs), new Set<string>()];
-  const access = diffAccess({ policy: before, users }, { policy: after, users }, nowMs, affected);
+  const access = await runPaced(
+    diffAccessInSteps({ policy: before, users }, { policy: after, users }, nowMs, affected),
+  );
   const others = [...listMemberChanges([before, after], affected), ...listAppChanges([before, after])];
   // A rule or role can add nothing to what the user has through a group.
   for (const entry of listNamedUsers(before).symmetricDifference(listNamedUsers(after)))
@@ -58,7 +60,11 @@ export function summarizePolicyChange(
   return { ...rest, summary: [...summary, ...others], diff: selectChangedLines(lines) };
 }
 
-export function summarizeLabelChange(mirror: StoreMirror, sites: Pair<SiteLabels>, nowMs: number): ChangeSummary {
+export async function summarizeLabelChange(
+  mirror: StoreMirror,
+  sites: Pair<SiteLabels>,
+  nowMs: number,
+): Promise<ChangeSummary> {
   const policy = readStoredPolicy(mirror);
   if (policy.rules.every(({ labels }) => labels === undefined)) return {};
   const records = mirror.decodeUnder(USERS_PREFIX, decodeUser).filter((user) => user !== undefined);
@@ -67,7 +73,10 @@ export function summarizeLabelChange(mirror: StoreMirror, sites: Pair<SiteLabels
     policy: { ...policy, siteLabels: new Map([[site.leaf, site]]) },
     users,
   });
-  return summarizeAccess(diffAccess(toState(sites[0]), toState(sites[1]), nowMs, affected), affected);
+  return summarizeAccess(
+    await runPaced(diffAccessInSteps(toState(sites[0]), toState(sites[1]), nowMs, affected)),
+    affected,
+  );
 }
 
 /** Lists what a user gains and loses by being added, removed, enabled or disabled, or by a change of assigned groups. */
@@ -83,7 +92,7 @@ export function listUserAccessChanges(
     policy,
     users: new Map([[name, user?.disabled === false ? getUserGroups(user, nowMs) : undefined]]),
   });
-  return listSentences(diffAccess(toState(before), toState(after), nowMs));
+  return listSentences(diffAccess(toState(before), toState(after), nowMs, undefined, MAX_USER_STEPS));
 }
 
 function listSentences({ changes, omitted, incomplete }: AccessChanges): readonly string[] {
@@ -143,14 +152,10 @@ function selectChangedLines(all: readonly string[]): readonly string[] {
 }
 
 function parse(text: string): Policy {
-  const known = parsed.get(text);
-  if (known !== undefined) return known;
   const read = readPolicy(text);
-  const policy = read.ok ? read.policy : NO_POLICY;
-  parsed.set(text, policy);
-  return policy;
+  return read.ok ? read.policy : NO_POLICY;
 }
 
 function readStoredPolicy(mirror: StoreMirror): Policy {
-  return parse(decodePolicyRecord(mirror.get(POLICY_KEY) ?? '')?.yaml ?? '');
+  return parse(mirror.decode(POLICY_KEY, decodePolicyRecord)?.yaml ?? '');
 }

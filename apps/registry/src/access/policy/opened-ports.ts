@@ -3,6 +3,7 @@ import { formatTarget, listFirst, suggest, quoteShellWord } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import {
+  foldPolicyText,
   evaluatePolicy,
   listClosedUpstreams,
   listExposedApps,
@@ -27,7 +28,7 @@ export function reviewOpenedPorts(change: AppsChange, yaml: string): Record<'pro
   const review = { problems: [] as string[], warnings: [] as string[] };
   let text: YamlText | undefined;
   for (const { host, upstream, closedBy, isSideEffect } of listExposedApps(...change)) {
-    text ??= new YamlText(yaml);
+    text ??= new YamlText(foldPolicyText(yaml, (section) => section === 'apps').text);
     const isStated = text.get(['apps', findAppKey(text, host) ?? host, 'exclusive']) !== undefined;
     const effect = change[1]?.get(host)?.plainIdentityHeaders
       ? `anyone who reaches the port can forge Xylem-User for the app ${host}`

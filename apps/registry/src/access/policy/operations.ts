@@ -14,6 +14,7 @@ import type { Call, Operation } from '@xylem/operations/operation';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
 import type { Share } from '@xylem/policy';
 import {
+  preparePolicyText,
   evaluatePolicy,
   findShareDomain,
   formatExpiry,
@@ -21,6 +22,7 @@ import {
   requiresMfaToLogIn,
   resolveAppKey,
 } from '@xylem/policy';
+import { runPaced } from '../../store/pacer.ts';
 import { DEFAULT_MAX_REMOVALS, measurePolicyShrinkage } from '@xylem/policy/review';
 import { AdminService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -63,11 +65,12 @@ export const POLICY_OPERATIONS: readonly Operation<PolicyServices>[] = [
     caller: 'admin',
     viaRootProxy: 'recent-login',
     mayRemoveAccess: ({ checkOnly }) => !checkOnly,
-    // Rate-limited because parsing a policy blocks the event loop for up to 250 ms.
+    // Rate-limited because parsing and comparing a large policy takes seconds of CPU time.
     rateLimit: { perSecond: 1, burst: 60 },
     // Fits the largest policy with JSON escapes.
     maxBodyBytes: 4 * MIB,
     handle: async ({ yaml, expectedVersion, checkOnly, allowShorter }, { policies, activePolicy, actor }) => {
+      await runPaced(preparePolicyText(yaml));
       const shrinkage =
         allowShorter === true ? undefined : describeShrinkage(await policies.get(), yaml, expectedVersion);
       if (shrinkage !== undefined && !checkOnly) throw shorterPolicyError(shrinkage);

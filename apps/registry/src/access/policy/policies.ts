@@ -1,4 +1,5 @@
 import { createHash, randomBytes } from 'node:crypto';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
@@ -10,6 +11,7 @@ import {
   readNewPolicy,
   isAdmin,
   findApproverWarnings,
+  preparePolicyText,
   readPolicy,
   describeClientLosses,
   describeLosses,
@@ -26,6 +28,7 @@ import { advanceSignInLimits } from './sign-in-limits.ts';
 import { readPolicyKeys, signPolicy } from './signed-policy.ts';
 import { SiteLabelReader } from './site-labels.ts';
 import { hasAdministrator, NO_ADMINISTRATOR } from './administrators.ts';
+import { runPaced } from '../../store/pacer.ts';
 import { runAudited } from '../../store/audited-change.ts';
 import {
   MAX_HISTORY,
@@ -125,6 +128,7 @@ export class PolicyStore {
   async set(yaml: string, expected: number, actor: string, checkOnly = false): Promise<SetPolicyResult> {
     const blank = findBlankPolicyProblem(yaml);
     if (blank !== undefined) return { kind: 'invalid', problems: [blank] };
+    await runPaced(preparePolicyText(yaml));
     const users = await this.#users();
     const known = knownNames(users, this.#deps.now());
     const removedUsers = new Set(listPastLoginNames(this.#deps.store.mirror).filter((name) => !known.users.has(name)));
@@ -136,6 +140,7 @@ export class PolicyStore {
       labels,
     });
     if (!outcome.ok) return { kind: 'invalid', problems: outcome.problems.map(formatPolicyProblem) };
+    await yieldToEventLoop();
     const read = await this.#read();
     const change: AppsChange = [readApps(read.record?.yaml), outcome.policy.apps];
     const opened = reviewOpenedPorts(change, yaml);
@@ -250,7 +255,7 @@ export class PolicyStore {
     const details = { version, before: version - 1, sha256: createHash('sha256').update(change.yaml).digest('hex') };
     const put = { type: 'put' as const, key: POLICY_KEY, value, lease: 0n };
     const plan = { compares: [compareUnchanged(read)], steps: [put] };
-    const summary = summarizePolicyChange([before?.yaml ?? '', yaml], users, now());
+    const summary = await summarizePolicyChange([before?.yaml ?? '', yaml], users, now());
     const entry = { kind: 'policy.set', actor, subject: 'policy', details, change, ...summary } as const;
     const done = await runAudited(audit, entry, () => store.commit(plan));
     await this.#deleteTexts(done ? earlier.slice(MAX_HISTORY) : [{ text }]);
@@ -287,11 +292,9 @@ export function policyConflictError(found: number | undefined, expected: number)
 }
 
 function knownNames(users: readonly UserRecord[], nowMs: number): Omit<KnownNames, 'leaves'> {
-  return {
-    users: new Set(users.map(({ name }) => name)),
-    groups: new Set(users.flatMap((user) => getUserGroups(user, nowMs))),
-    members: users.map(toPolicyUser),
-  };
+  const groups = new Set<string>();
+  for (const user of users) for (const group of getUserGroups(user, nowMs)) groups.add(group);
+  return { users: new Set(users.map(({ name }) => name)), groups, members: users.map(toPolicyUser) };
 }
 
 function findLockoutWarnings(

@@ -1,5 +1,6 @@
 import { lineDiff } from '@xylem/base/line-diff';
 import { RegistryRequestError } from '@xylem/operations/errors';
+import { foldPolicyText } from '@xylem/policy';
 import { YamlText } from '@xylem/service/yaml-text';
 import { decodeOwner, getResourceId, ownerKey } from '../../store/records/apply-records.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
@@ -15,9 +16,12 @@ export interface PolicyEditServices {
   readonly activePolicy: ActivePolicy;
 }
 
-interface PolicyEdit {
+export interface PolicyEdit {
   readonly actor: string;
-  readonly change: (text: YamlText) => YamlText;
+  /** Selects the rules, apps and groups that `change` reads or edits. It sees no others, so that it parses little. */
+  readonly needs: Parameters<typeof foldPolicyText>[1];
+  /** @param toWhole Returns the whole policy that a text stands for. */
+  readonly change: (text: YamlText, toWhole: (text: YamlText) => string) => YamlText;
   readonly expectedVersion?: bigint | undefined;
   readonly checkOnly?: boolean;
 }
@@ -64,16 +68,19 @@ export async function editPolicyText(services: PolicyEditServices, edit: PolicyE
 
 async function editOnce(
   { store, policies, activePolicy }: PolicyEditServices,
-  { actor, change, expectedVersion, checkOnly = false }: PolicyEdit,
+  { actor, needs, change, expectedVersion, checkOnly = false }: PolicyEdit,
 ): Promise<EditedPolicy> {
   await activePolicy.catchUp();
   const { version: baseVersion, yaml } = await policies.get();
   if (Number(expectedVersion ?? baseVersion) !== baseVersion)
     throw policyConflictError(baseVersion, Number(expectedVersion));
-  const before = new YamlText(yaml || 'rules: []\n');
-  const { text } = change(before).keepCommentsOf(before);
+  const folded = foldPolicyText(yaml || 'rules: []\n', needs);
+  const before = new YamlText(folded.text);
+  const toWhole = (each: YamlText): string => folded.unfold(each.text);
+  const after = change(before, toWhole).keepCommentsOf(before);
+  const text = toWhole(after);
   const unchanged = { baseVersion, version: 0, text, managedBy: '', lines: [], warnings: [] };
-  if (text === before.text) return unchanged;
+  if (after.text === before.text) return unchanged;
   const { record: owner } = await store.read(ownerKey(getResourceId({ kind: 'Policy', name: 'policy' })), decodeOwner);
   const earlier = await policies.set(yaml, baseVersion, actor, true);
   const known = new Set(earlier.kind === 'invalid' ? [] : earlier.warnings);

@@ -1,6 +1,6 @@
 /** The edits of the policy's text that forms and commands make. Each throws a RegistryRequestError for invalid input. */
 import { isDeepStrictEqual } from 'node:util';
-import { suggest } from '@xylem/base';
+import { isRecord, suggest } from '@xylem/base';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { formatSubject, parseRuleSubject, ruleSchema, toRecordedTarget } from '@xylem/policy';
 import type { Policy, Rule } from '@xylem/policy';
@@ -35,7 +35,8 @@ function addRule(
   keys: { readonly name: string } & Record<string, unknown>,
 ): YamlText {
   let { name } = keys;
-  for (let number = 2; findRule(text, name) !== -1; number += 1) name = `${keys.name}-${number}`;
+  const taken = new Set(rules.flatMap((rule) => (rule.isDerived === true ? [] : rule.name)));
+  for (let number = 2; taken.has(name) || findRule(text, name) !== -1; number += 1) name = `${keys.name}-${number}`;
   const written = Object.fromEntries(
     Object.entries({ ...keys, name }).filter(([, value]) => Object.keys(value).length > 0),
   );
@@ -70,6 +71,13 @@ function toStem(text: string): string {
     .toLowerCase()
     .match(/[a-z\d]+/g) ?? ['access'];
   return words.join('-').slice(0, MAX_STEM).replace(/-$/, '');
+}
+
+/** Whether `revokeAccess` may edit this entry of the policy's text. */
+export function mayBeRevoked(entry: unknown, { subject, rule }: admin.PolicyRevocation): boolean {
+  if (!isRecord(entry)) return false;
+  const isRecorded = (each: unknown): boolean => normalizeSubject(each) === normalizeSubject(subject);
+  return entry['name'] === rule || (Array.isArray(entry['record']) && entry['record'].some(isRecorded));
 }
 
 export function revokeAccess(

@@ -56,7 +56,8 @@ async function serveSession(stream: SessionStream, identity: SessionIdentity, se
       if (message.kind?.$case === 'acquire') port.recording(message.kind.value);
       if (message.kind?.$case === 'hello' && !hasHello) {
         hasHello = true;
-        const { checkpoint } = message.kind.value;
+        const { checkpoint, readsGroupUpdates } = message.kind.value;
+        port.readsGroupUpdates = readsGroupUpdates === true;
         if (checkpoint !== undefined && identity.kind === 'proxy') await services.rollbacks.checkRootProxy(checkpoint);
       }
       replica.received(session, request);
@@ -71,6 +72,7 @@ async function serveSession(stream: SessionStream, identity: SessionIdentity, se
  * Writes the replica's replies to the stream. After the welcome message, also writes security updates and API calls.
  */
 class StreamPort implements SessionTransport {
+  readsGroupUpdates = false;
   readonly #identity: SessionIdentity;
   readonly #stream: SessionStream;
   readonly #deps: Services;
@@ -132,7 +134,7 @@ class StreamPort implements SessionTransport {
   #subscribe(): () => void {
     const { broadcaster, confirmations } = this.#deps;
     const send = (message: registry.SessionResponse): void => void this.#stream.send(message);
-    const unsubscribe = broadcaster.subscribe(send);
+    const unsubscribe = broadcaster.subscribe(send, this.readsGroupUpdates);
     if (this.#identity.kind !== 'proxy') return unsubscribe;
     const ask = (revision: bigint): void => send({ kind: { $case: 'confirm', value: { revision } } });
     const issuedAtMs = (this.#stream.peer.notBeforeMs ?? Infinity) + BACKDATE_MS;

@@ -1,3 +1,4 @@
+import { buildGroupUpdates } from '@xylem/policy';
 import type { SiteLabelMap } from '@xylem/policy/labels';
 import { REVOCATIONS_PREFIX, TRUST_KEY, decodeRevocation, decodeTrust, trustPem } from '@xylem/pki';
 import type { RevocationRecord } from '@xylem/pki';
@@ -13,7 +14,6 @@ import { buildLabelUpdates } from './label-updates.ts';
 export type SecurityPolicyFields = Pick<
   wire.Security,
   | 'policyVersion'
-  | 'groups'
   | 'published'
   | 'keyedHosts'
   | 'appKeys'
@@ -32,11 +32,15 @@ export type SecurityPolicyFields = Pick<
   | 'isRolledBack'
 >;
 
+type GroupsByUser = ReadonlyMap<string, readonly string[]>;
+
 type Listener = (message: wire.SessionResponse) => void;
 
 export interface SecurityBroadcasterOptions {
   readonly mirror: StoreMirror;
   readonly policy: () => SecurityPolicyFields;
+  /** The same map is returned until a membership changes. */
+  readonly groups: () => GroupsByUser;
   /**
    * Returns the trusted labels, or undefined if they are unreadable. The same map is returned until the labels change.
    */
@@ -44,7 +48,7 @@ export interface SecurityBroadcasterOptions {
   /** Whether an identity is a user who is disabled or was removed. */
   readonly isDeactivated: (identity: string) => boolean;
   readonly browserKeys: Pick<BrowserKeys, 'proxyKeys'>;
-  /** Brings `policy` and `labels` up to date with the mirror. Returns false if they already were. */
+  /** Brings `policy`, `groups` and `labels` up to date with the mirror. Returns false if they already were. */
   readonly flushPolicy: () => boolean;
   readonly signCheckpoint: () => string | undefined;
   readonly findHold?: () => RollbackHold | undefined;
@@ -52,13 +56,15 @@ export interface SecurityBroadcasterOptions {
 
 /**
  * Sends the trusted roots, revocations, policy and labels to each root proxy after the welcome message and after every
- * change. A label change sends only the labels of the affected leaf clusters.
+ * change. Of the labels and the group memberships, only those that have changed are sent.
  */
 export class SecurityBroadcaster {
   readonly #options: SecurityBroadcasterOptions;
-  readonly #listeners = new Set<Listener>();
+  /** For each listener, whether it reads group updates. */
+  readonly #listeners = new Map<Listener, boolean>();
   readonly #stop: () => void;
   #last: wire.Security | undefined;
+  #groups: GroupsByUser = new Map();
   #labels: SiteLabelMap | undefined;
   #changedAt = 0n;
   #checkedAt = 0n;
@@ -70,12 +76,12 @@ export class SecurityBroadcaster {
   }
 
   /** Calls the listener with the current state, if loaded, and on every change. Returns an unsubscribe function. */
-  subscribe(listener: Listener): () => void {
+  subscribe(listener: Listener, readsGroupUpdates = false): () => void {
     const entry: Listener = (message) => listener(message);
-    this.#listeners.add(entry);
+    this.#listeners.set(entry, readsGroupUpdates);
     if (this.#last !== undefined) {
       this.#sendLabels(undefined, [entry]);
-      entry({ kind: { $case: 'security', value: this.#last } });
+      this.#send(this.#last, new Map(), [[entry, readsGroupUpdates]]);
     }
     return () => void this.#listeners.delete(entry);
   }
@@ -103,18 +109,34 @@ export class SecurityBroadcaster {
 
   #changed(): void {
     const next = this.#read();
-    const last = this.#last;
+    const [last, before, groups] = [this.#last, this.#groups, this.#options.groups()];
     this.#checkedAt = next.revision;
     this.#updateLabels(last === undefined);
     // Most store changes are joins and renewals, which do not affect this message.
-    if (last !== undefined && sameContent(last, next)) return;
+    if (last !== undefined && groups === before && sameContent(last, next)) return;
     // If the cached policy lagged behind the store, rebuild the message. Otherwise it would carry an old policy with
     // the latest revision, and could override a newer message from another registry.
     if (this.#options.flushPolicy()) return this.#changed();
     this.#markChange();
-    const value = { ...next, checkpoint: this.#checkpoint };
-    this.#last = value;
-    for (const listener of [...this.#listeners]) listener({ kind: { $case: 'security', value } });
+    this.#last = { ...next, checkpoint: this.#checkpoint };
+    this.#groups = groups;
+    this.#send(this.#last, before, [...this.#listeners]);
+  }
+
+  /** @param before The memberships that the listeners have. */
+  #send(security: wire.Security, before: GroupsByUser, listeners: readonly (readonly [Listener, boolean])[]): void {
+    let updates: readonly wire.GroupUpdate[] | undefined;
+    let groups: wire.UserGroups[] | undefined;
+    for (const [listener, readsGroupUpdates] of listeners) {
+      if (readsGroupUpdates) {
+        updates ??= buildGroupUpdates(before, this.#groups);
+        for (const value of updates) listener({ kind: { $case: 'groups', value } });
+        listener({ kind: { $case: 'security', value: { ...security, usesGroupUpdates: true } } });
+      } else {
+        groups ??= [...this.#groups].map(([user, own]) => ({ user, groups: [...own] }));
+        listener({ kind: { $case: 'security', value: { ...security, groups } } });
+      }
+    }
   }
 
   #markChange(): void {
@@ -127,7 +149,7 @@ export class SecurityBroadcaster {
     this.#labels = this.#options.labels();
     if (this.#labels !== before) this.#markChange();
     else if (!isFirst) return;
-    if (this.#listeners.size > 0) this.#sendLabels(before, [...this.#listeners]);
+    if (this.#listeners.size > 0) this.#sendLabels(before, [...this.#listeners.keys()]);
   }
 
   #sendLabels(before: SiteLabelMap | undefined, listeners: readonly Listener[]): void {
@@ -145,6 +167,7 @@ export class SecurityBroadcaster {
     const hold = this.#options.findHold?.();
     return {
       ...policy(),
+      groups: [],
       revision: mirror.revision,
       revocations: [...stored, ...(hold ? listLostRevocations(hold) : [])].map((record) => ({
         ...record,
@@ -183,11 +206,10 @@ function sameContent(a: wire.Security, b: wire.Security): boolean {
 }
 
 function serializeContent(security: wire.Security): string {
-  const { policyVersion, groups, revocations, trust, trustGeneration } = security;
+  const { policyVersion, revocations, trust, trustGeneration } = security;
   const { pageCertificate, browserKeys, published } = security;
   return JSON.stringify([
     String(policyVersion),
-    groups,
     revocations.map(({ beforeMs, ...rest }) => [String(beforeMs), rest]),
     trust,
     String(trustGeneration),

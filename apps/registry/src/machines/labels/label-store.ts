@@ -55,7 +55,7 @@ export class LabelStore {
       const details = { before: list(before).join(','), after: list(site).join(','), set, removed };
       const summary = this.#isPartOfPlan
         ? {}
-        : summarizeLabelChange(this.#deps.store.mirror, [before, site], Date.now());
+        : await summarizeLabelChange(this.#deps.store.mirror, [before, site], Date.now());
       const entry = {
         kind: 'labels.changed',
         actor,

@@ -159,8 +159,20 @@ export function listLapsedGroups({ external: signOn }: UserRecord, nowMs: number
   return signOn.untilMs <= nowMs ? signOn.groups : (signOn.withdrawnGroups ?? []);
 }
 
-/** Returns the user's assigned groups and unexpired SSO groups, sorted. A disabled user has none. */
+/** The result of `getUserGroups` for each record, before and after its sign-on expires. Records are never modified. */
+const groupsByRecord = new WeakMap<UserRecord, { current?: readonly string[]; expired?: readonly string[] }>();
+
+/**
+ * Returns the user's assigned groups and unexpired SSO groups, sorted. A disabled user has none. The same record gives
+ * the same list, so that comparing the lists of many users is quick.
+ */
 export function getUserGroups(record: UserRecord, nowMs: number): readonly string[] {
+  const known = groupsByRecord.getOrInsert(record, {});
+  const state = (record.external?.untilMs ?? Infinity) <= nowMs ? 'expired' : 'current';
+  return (known[state] ??= listGroups(record, nowMs));
+}
+
+function listGroups(record: UserRecord, nowMs: number): readonly string[] {
   if (record.disabled) return [];
   const lapsed = listLapsedGroups(record, nowMs);
   const from = record.external?.groups.filter((group) => !lapsed.includes(group)) ?? [];

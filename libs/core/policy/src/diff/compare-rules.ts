@@ -58,33 +58,32 @@ const ALL_PORTS: readonly PortRange[] = [
 const SSH_PORT = 22;
 const EVERY_PORT = 'all ports';
 const MAX_LISTED = 8;
+const REGIONS_PER_STEP = 16;
 
 /**
- * Returns the differences between two sets of rules that all apply to the same subject.
+ * Returns the differences between two sets of rules that all apply to the same subject. Yields between steps.
  *
  * @param changed The rules that are in only one of the sets.
  */
-export function compareRuleSets(
+export function* compareRuleSets(
   [before, after]: readonly [readonly Rule[], readonly Rule[]],
   changed: readonly Rule[],
   budget: DiffBudget,
-): readonly AccessDifference[] {
+): Generator<void, readonly AccessDifference[]> {
   const all = [...before, ...after];
-  const compare = (select: (rules: readonly Rule[]) => readonly Rule[]): readonly AccessDifference[] => {
+  function* compare(select: (rules: readonly Rule[]) => readonly Rule[]): Generator<void, AccessDifference[]> {
     const selected = select(changed);
-    return selected.length === 0 ? [] : compareForNodeKind([select(before), select(after)], selected, budget);
-  };
-  const apps = new Map([...new Set(all.flatMap(listRuleApps))].map((app) => [`${app.host} ${formatTarget(app)}`, app]));
-  return [
-    ...compare(selectForOtherNodes),
-    ...(all.some(isDatabaseRule) ? compare(selectForDatabases) : []),
-    ...[...apps.values()].flatMap((app) =>
-      compare((rules) => selectForApp(rules, app, budget)).map((each) => ({
-        ...each,
-        access: `app ${app.host} on ${each.access}`,
-      })),
-    ),
+    return selected.length === 0 ? [] : yield* compareForNodeKind([select(before), select(after)], selected, budget);
+  }
+  const differences = [
+    ...(yield* compare(selectForOtherNodes)),
+    ...(all.some(isDatabaseRule) ? yield* compare(selectForDatabases) : []),
   ];
+  const apps = new Map([...new Set(all.flatMap(listRuleApps))].map((app) => [`${app.host} ${formatTarget(app)}`, app]));
+  for (const app of apps.values())
+    for (const each of yield* compare((rules) => selectForApp(rules, app, budget)))
+      differences.push({ ...each, access: `app ${app.host} on ${each.access}` });
+  return differences;
 }
 
 /** Selects the rules that apply to an app's requests, each narrowed to the app's upstream. */
@@ -115,19 +114,21 @@ function selectForDatabases(rules: readonly Rule[]): readonly Rule[] {
     .map((rule) => (rule.effect === 'record' ? { ...rule, targets: rule.targets.map(widen) } : rule));
 }
 
-function compareForNodeKind(
+function* compareForNodeKind(
   [before, after]: readonly [readonly Rule[], readonly Rule[]],
   changed: readonly Rule[],
   budget: DiffBudget,
-): readonly AccessDifference[] {
-  const regions = findChangedRegions(changed, [...after, ...before], budget).map((region): ComparedRegion => {
+): Generator<void, AccessDifference[]> {
+  const regions: ComparedRegion[] = [];
+  for (const region of findChangedRegions(changed, [...after, ...before], budget)) {
     const differences = compareRegion(
       findMatching(before, region, budget),
       findMatching(after, region, budget),
       budget,
     );
-    return { ...region, differences: new Map(differences.map((each) => [JSON.stringify(each), each])) };
-  });
+    regions.push({ ...region, differences: new Map(differences.map((each) => [JSON.stringify(each), each])) });
+    if (regions.length % REGIONS_PER_STEP === 0) yield;
+  }
   const hasLabels = regions.some(({ labels }) => Object.keys(labels).length > 0);
   const wildcards = regions.filter((region) => canEnclose(region, hasLabels));
   const isInside = (inner: NodeRegion, outer: NodeRegion): boolean => {

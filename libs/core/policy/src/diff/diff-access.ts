@@ -5,9 +5,10 @@
 import { truncate } from '@xylem/base';
 import { hasRuleExpired } from '../rules/expiry.ts';
 import { indexIdentityHeaders } from '../rules/identity-headers.ts';
-import { listSubjectKeys, resolvePrincipals } from '../rules/principals.ts';
+import { isSameList } from '../rules/memberships.ts';
 import { withRouteRules } from '../rules/route-rules.ts';
 import { getRuleIndex, subjectKey } from '../rules/rule-index.ts';
+import { finishSteps } from '../rules/steps.ts';
 import type { Policy, Rule } from '../rules/types.ts';
 import { compareRuleSets } from './compare-rules.ts';
 import type { AccessDifference } from './compare-rules.ts';
@@ -94,43 +95,31 @@ type PolicyPair = readonly [before: Policy, after: Policy];
 /** Maps each user name to the user's groups in the registry, or to undefined if the user is disabled. */
 export type GroupsByUser = ReadonlyMap<string, readonly string[] | undefined>;
 
+export function diffPolicyAccess(...inputs: Parameters<typeof diffPolicyAccessInSteps>): PolicyAccessDiff {
+  return finishSteps(diffPolicyAccessInSteps(...inputs));
+}
+
 /**
+ * Yields after each small step, so that a server can do other work in between.
+ *
  * @param groupsAfter The users under the new policy, if they change too.
  * @param affected Receives the name of every user whose access changes, whether or not the result lists the user.
  */
-export function diffPolicyAccess(
+export function* diffPolicyAccessInSteps(
   policies: PolicyPair,
   groupsByUser: GroupsByUser,
   nowMs: number,
   groupsAfter = groupsByUser,
   affected = new Set<string>(),
-): PolicyAccessDiff {
+  maxSteps = MAX_STEPS,
+): Generator<void, PolicyAccessDiff> {
   const list = new ChangeList(affected);
-  const comparer = new SubjectComparer([withRouteRules(policies[0]), withRouteRules(policies[1])], nowMs);
-  const subjects = policies.flatMap(({ admins, auditors = [], requireMfa = [], sharing = [], rules }) => [
-    ...admins,
-    ...auditors,
-    ...requireMfa,
-    ...[...sharing, ...rules].flatMap((each) => each.subjects),
-  ]);
-  const groups = [...new Set(subjects.filter(({ kind }) => kind === 'group').map(subjectKey))].sort();
-  const names = new Set([
-    ...groupsByUser.keys(),
-    ...groupsAfter.keys(),
-    ...subjects.flatMap((subject) => (subject.kind === 'user' ? subject.user : [])),
-    ...policies.flatMap((policy) => [...policy.groups.values()].flat()),
-  ]);
-  const users = [...names].sort().map((name) => {
-    // Treat a name that appears only in the policy as a user without groups, since that user may be created later.
-    const isKnown = groupsByUser.has(name) || groupsAfter.has(name);
-    const [before = [], after = []] = policies.map((policy, side) => {
-      const own = isKnown ? (side === 0 ? groupsByUser : groupsAfter).get(name) : [];
-      return own === undefined ? [] : listSubjectKeys(resolvePrincipals(policy, name, own));
-    });
-    return { subject: `user:${name}`, keys: [before, after] as const, parents: [...before, ...after] };
-  });
-  const everyone = { subject: EVERYONE, keys: [[EVERYONE], [EVERYONE]] as const, parents: [] };
-  const profiles: readonly SubjectProfile[] = [everyone, ...groups.map(buildGroupProfile), ...users];
+  const comparer = new SubjectComparer([withRouteRules(policies[0]), withRouteRules(policies[1])], nowMs, maxSteps);
+  const profiles: SubjectProfile[] = [];
+  for (const profile of listProfiles(policies, [groupsByUser, groupsAfter], comparer.listChangedKeys())) {
+    profiles.push(profile);
+    yield;
+  }
   for (const setting of SUBJECT_SETTINGS) {
     const listed = policies.map((policy) => new Set(policy[setting.key]?.map(subjectKey)));
     for (const { subject, keys, parents } of profiles) {
@@ -139,6 +128,7 @@ export function diffPolicyAccess(
       // requirement with.
       if (setting.key === 'requireMfa' && keys.some(({ length }) => length === 0)) continue;
       if (before !== after) list.add(subject, parents, [after === true ? setting.added : setting.removed]);
+      yield;
     }
   }
   for (const { subject, keys, parents } of profiles) list.add(subject, parents, compareSharing(policies, keys));
@@ -152,12 +142,62 @@ export function diffPolicyAccess(
   }
   list.add(EVERYONE, [], compareIdentityHeaders(policies));
   try {
-    for (const { subject, keys, parents } of profiles) list.add(subject, parents, comparer.compare(keys));
+    for (const { subject, keys, parents } of profiles) {
+      list.add(subject, parents, yield* comparer.compare(keys));
+      yield;
+    }
   } catch (error) {
     if (!(error instanceof DiffBudgetError)) throw error;
     return { ...list.result(), incomplete: true };
   }
   return { ...list.result(), incomplete: false };
+}
+
+/**
+ * Lists the subjects whose access can have changed: everyone, then groups, then users.
+ *
+ * @param changedKeys The subject keys whose rules differ.
+ */
+function* listProfiles(
+  policies: PolicyPair,
+  users: readonly [GroupsByUser, GroupsByUser],
+  changedKeys: ReadonlySet<string>,
+): Generator<SubjectProfile> {
+  const settings = policies.map(({ admins, auditors = [], requireMfa = [], sharing = [] }) => ({
+    text: JSON.stringify([admins, auditors, requireMfa, sharing]),
+    subjects: [...admins, ...auditors, ...requireMfa, ...sharing.flatMap((each) => each.subjects)],
+  }));
+  const named = settings.flatMap((each) => each.subjects);
+  const changed = changedKeys.union(new Set(settings[0]?.text === settings[1]?.text ? [] : named.map(subjectKey)));
+  const subjects = [...named, ...policies.flatMap(({ rules }) => rules.flatMap((rule) => rule.subjects))];
+  const groups = new Map(subjects.flatMap((each) => (each.kind === 'group' ? [[each.group, subjectKey(each)]] : [])));
+  const changedGroups = new Set(groups.keys().filter((group) => changed.has(groups.get(group) ?? '')));
+  yield { subject: EVERYONE, keys: [[EVERYONE], [EVERYONE]], parents: [] };
+  for (const key of [...groups.values()].sort())
+    if (changed.has(key) || changed.has(EVERYONE)) yield buildGroupProfile(key);
+  const names = new Set([
+    ...users.flatMap((each) => [...each.keys()]),
+    ...subjects.flatMap((subject) => (subject.kind === 'user' ? subject.user : [])),
+    ...policies.flatMap((policy) => [...policy.groups.values()].flat()),
+  ]);
+  for (const name of [...names].sort()) {
+    const subject = `user:${name}`;
+    // Treat a name that appears only in the policy as a user without groups, since that user may be created later.
+    const isKnown = users.some((each) => each.has(name));
+    const [old, wanted] = policies.map((policy, side) => {
+      const [own, defined] = [isKnown ? users[side]?.get(name) : [], getRuleIndex(policy).groupsOfUser.get(name)];
+      return own && defined ? [...new Set([...own, ...defined])] : own;
+    });
+    const isSame = isSameList(old, wanted);
+    const isNamed = changed.has(EVERYONE) || changed.has(subject) || old?.some((group) => changedGroups.has(group));
+    if (isSame && isNamed !== true) continue;
+    // A group that no policy names has no effect.
+    const toKeys = (own: typeof old): string[] =>
+      own ? [EVERYONE, subject, ...own.map((group) => groups.get(group)).filter((key) => key !== undefined)] : [];
+    const before = toKeys(old);
+    const after = isSame ? before : toKeys(wanted);
+    yield { subject, keys: [before, after], parents: isSame ? before : [...before, ...after] };
+  }
 }
 
 /** A new app is listed only if its headers can be forged. */
@@ -179,6 +219,8 @@ function buildGroupProfile(subject: string): SubjectProfile {
  */
 class ChangeList {
   readonly #changes = new Map<string, PolicyAccessChange>();
+  /** The same changes, by their content and then by subject. */
+  readonly #bySubject = new Map<string, Map<string, PolicyAccessChange>>();
   /**
    * The number of changes per risk level. Each level is limited separately, so that harmless changes cannot crowd out
    * dangerous changes.
@@ -195,7 +237,8 @@ class ChangeList {
     if (differences.length > 0 && subject.startsWith('user:')) this.#affected.add(subject.slice('user:'.length));
     for (const { kind, access, conditions, risk } of differences) {
       const key = `\n${kind}\n${access}\n${conditions}`;
-      const parent = parents.map((each) => this.#changes.get(each + key)).find((change) => change !== undefined);
+      const bySubject = this.#bySubject.get(key);
+      const parent = bySubject?.get(parents.find((each) => bySubject.has(each)) ?? '');
       if (parent !== undefined) {
         if (!subject.startsWith('user:')) continue;
         parent.userCount += 1;
@@ -203,7 +246,9 @@ class ChangeList {
       } else if ((this.#counts.get(risk) ?? 0) < MAX_CHANGES) {
         this.#counts.set(risk, (this.#counts.get(risk) ?? 0) + 1);
         const text = { access: shorten(access), conditions: shorten(conditions) };
-        this.#changes.set(subject + key, { subject, kind, ...text, risk, users: [], userCount: 0 });
+        const change = { subject, kind, ...text, risk, users: [], userCount: 0 };
+        this.#changes.set(subject + key, change);
+        this.#bySubject.set(key, (bySubject ?? new Map<string, PolicyAccessChange>()).set(subject, change));
       } else this.#omitted += 1;
     }
   }
@@ -222,17 +267,27 @@ function shorten(text: string): string {
 class SubjectComparer {
   readonly #policies: PolicyPair;
   readonly #nowMs: number;
-  readonly #budget = new DiffBudget(MAX_STEPS);
+  readonly #budget: DiffBudget;
   readonly #results = new Map<string, readonly AccessDifference[]>();
   readonly #contents = new Map<Rule, string>();
 
-  constructor(policies: PolicyPair, nowMs: number) {
+  constructor(policies: PolicyPair, nowMs: number, maxSteps: number) {
+    this.#budget = new DiffBudget(maxSteps);
     this.#policies = policies;
     this.#nowMs = nowMs;
   }
 
+  /** Returns the subject keys whose rules differ between the policies. */
+  listChangedKeys(): ReadonlySet<string> {
+    const [before, after] = [getRuleIndex(this.#policies[0]).bySubject, getRuleIndex(this.#policies[1]).bySubject];
+    const isSame = (old: readonly Rule[] = [], wanted: readonly Rule[] = []): boolean =>
+      old.length === wanted.length &&
+      old.every((rule, index) => rule === wanted[index] || JSON.stringify(rule) === JSON.stringify(wanted[index]));
+    return new Set([...before.keys(), ...after.keys()].filter((key) => !isSame(before.get(key), after.get(key))));
+  }
+
   /** @param keys The subject keys that match the subject under each policy. */
-  compare(keys: readonly [readonly string[], readonly string[]]): readonly AccessDifference[] {
+  *compare(keys: readonly [readonly string[], readonly string[]]): Generator<void, readonly AccessDifference[]> {
     const indexes = this.#policies.map((policy) => getRuleIndex(policy).bySubject);
     const used = indexes.map((index, side) => (keys[side] ?? []).filter((key) => index.has(key)).sort());
     const cacheKey = JSON.stringify(used);
@@ -241,18 +296,28 @@ class SubjectComparer {
       const [before = [], after = []] = indexes.map((index, side) =>
         (used[side] ?? []).flatMap((key) => index.get(key) ?? []),
       );
-      differences = this.#compareRules(this.#byContent(before), this.#byContent(after));
+      differences = yield* this.#compareRules(this.#byContent(before), this.#byContent(after));
       this.#results.set(cacheKey, differences);
     }
     this.#budget.spend(differences.length);
     return differences;
   }
 
-  #compareRules(before: ReadonlyMap<string, Rule>, after: ReadonlyMap<string, Rule>): readonly AccessDifference[] {
+  *#compareRules(
+    before: ReadonlyMap<string, Rule>,
+    after: ReadonlyMap<string, Rule>,
+  ): Generator<void, readonly AccessDifference[]> {
     const changed = [...before, ...after].filter(([content]) => !before.has(content) || !after.has(content));
     if (changed.length === 0) return [];
     const rules = changed.map(([, rule]) => rule);
-    return compareRuleSets([[...before.values()], [...after.values()]], rules, this.#budget);
+    // Access can change only at the sites of the changed rules.
+    const leaves = new Set(rules.flatMap((rule) => rule.leaves));
+    const isEverywhere = [...leaves].some((leaf) => leaf.includes('*'));
+    const select = (all: ReadonlyMap<string, Rule>): readonly Rule[] =>
+      [...all.values()].filter(
+        (rule) => isEverywhere || rule.leaves.some((leaf) => leaf.includes('*') || leaves.has(leaf)),
+      );
+    return yield* compareRuleSets([select(before), select(after)], rules, this.#budget);
   }
 
   /** Indexes the unexpired rules by their content, ignoring rule names and subjects. */

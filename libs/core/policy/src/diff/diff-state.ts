@@ -1,11 +1,13 @@
 /** Lists who gains and who loses access when the policy, users and labels change together. */
 import { hasRuleExpired } from '../rules/expiry.ts';
 import { LabelRuleResolver } from '../rules/label-rules.ts';
+import { isSameList } from '../rules/memberships.ts';
 import { matchesPattern } from '../rules/pattern.ts';
 import { matchesSubject, resolvePrincipals } from '../rules/principals.ts';
 import { subjectKey } from '../rules/rule-index.ts';
 import type { Policy, Rule } from '../rules/types.ts';
-import { diffPolicyAccess } from './diff-access.ts';
+import { finishSteps } from '../rules/steps.ts';
+import { diffPolicyAccessInSteps } from './diff-access.ts';
 import type { GroupsByUser, PolicyAccessChange, PolicyAccessDiff } from './diff-access.ts';
 import { formatRegion } from './regions.ts';
 import { sortByRisk } from './risk.ts';
@@ -24,16 +26,26 @@ const MAX_APPROVER_CHANGES = 100;
  * Compares two access states. The effect of changed labels is listed separately for each site, using the new policy and
  * the new users. A site is skipped if its label change has no effect under the old policy, because the comparison of
  * the two policies then already lists the whole effect, by label.
+ */
+export function diffAccess(...inputs: Parameters<typeof diffAccessInSteps>): PolicyAccessDiff {
+  return finishSteps(diffAccessInSteps(...inputs));
+}
+
+/**
+ * Like `diffAccess`, but yields after each small step, so that a server can do other work in between.
  *
  * @param affected Receives the name of every user whose access changes.
  */
-export function diffAccess(
+export function* diffAccessInSteps(
   before: AccessState,
   after: AccessState,
   nowMs: number,
   affected?: Set<string>,
-): PolicyAccessDiff {
-  const diffs = [diffPolicyAccess([before.policy, after.policy], before.users, nowMs, after.users, affected)];
+  maxSteps?: number,
+): Generator<void, PolicyAccessDiff> {
+  const diffs = [
+    yield* diffPolicyAccessInSteps([before.policy, after.policy], before.users, nowMs, after.users, affected, maxSteps),
+  ];
   const { rules } = after.policy;
   const [oldResolver, newResolver] = [new LabelRuleResolver(before.policy.rules), new LabelRuleResolver(rules)];
   const findChange = (resolver: LabelRuleResolver, leaf: string) => {
@@ -42,7 +54,9 @@ export function diffAccess(
   };
   const unlabelled = rules.filter(({ labels }) => labels === undefined);
   const leaves = new Set([before, after].flatMap(({ policy }) => [...(policy.siteLabels?.keys() ?? [])]));
+  const isUnlabelled = [before, after].some(({ policy }) => policy.siteLabels === undefined);
   const changed = [...leaves]
+    .filter((leaf) => before.policy.siteLabels?.get(leaf) !== after.policy.siteLabels?.get(leaf) || isUnlabelled)
     .sort()
     .flatMap((leaf) => (findChange(oldResolver, leaf) && findChange(newResolver, leaf)) ?? []);
   for (const { leaf, old, wanted } of changed.slice(0, MAX_COMPARED_SITES)) {
@@ -50,7 +64,16 @@ export function diffAccess(
       ...after.policy,
       rules: [...narrow(unlabelled, leaf), ...resolved],
     });
-    diffs.push(diffPolicyAccess([withRules(old), withRules(wanted)], after.users, nowMs, after.users, affected));
+    diffs.push(
+      yield* diffPolicyAccessInSteps(
+        [withRules(old), withRules(wanted)],
+        after.users,
+        nowMs,
+        after.users,
+        affected,
+        maxSteps,
+      ),
+    );
   }
   const lifted = changed
     .slice(0, MAX_COMPARED_SITES)
@@ -72,7 +95,7 @@ function listApproverChanges(before: AccessState, { policy, users }: AccessState
   const rules = policy.rules.filter((rule) => rule.requestable !== undefined && !hasRuleExpired(rule, nowMs));
   return [...users].flatMap(([user, groups]) => {
     const earlier = before.users.get(user);
-    if (earlier?.join('\n') === groups?.join('\n')) return [];
+    if (isSameList(earlier, groups)) return [];
     const [old, wanted] = [earlier, groups].map((own) => own && resolvePrincipals(policy, user, own));
     return rules.flatMap(({ name, requestable }): PolicyAccessChange[] => {
       const [was, is] = [old, wanted].map(

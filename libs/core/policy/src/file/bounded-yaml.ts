@@ -51,7 +51,7 @@ export function parseBoundedYaml(text: string, lines: LineCounter, maxTokens: nu
   return { kind: 'parsed', documents: compose(tokens) };
 }
 
-function hasMoreTokens(text: string, maxTokens: number): boolean {
+export function hasMoreTokens(text: string, maxTokens: number): boolean {
   if (text.length <= maxTokens) return false;
   let count = 0;
   for (TOKEN.lastIndex = 0; count <= maxTokens && TOKEN.test(text);) count += 1;

@@ -14,6 +14,7 @@ import { isRestrictingRule } from '../rules/networks.ts';
 import { RECORDED_CHANNELS } from '../rules/types.ts';
 import type { NamedApp, Policy, RecordedChannel, Rule } from '../rules/types.ts';
 import { formatAppTarget, formatPublishLocation, formatSubject, formatTargetPattern } from './grammar.ts';
+import { RecentResults } from './recent-results.ts';
 import { isPostQuantumRecipient } from './recordings.ts';
 import { formatRuleLabels } from './rule-labels.ts';
 import { policySchema, ruleSchema } from './schema.ts';
@@ -31,6 +32,7 @@ const distributedRule = z.looseObject({
   otherwise: z.enum(['deny', 'ignore']).default('deny'),
   reservedFor: texts.optional(),
 });
+type DistributedRule = z.output<typeof distributedRule>;
 const distributedExtras = z.object({
   title: z.string().optional(),
   signInTtlMs: z.int().optional(),
@@ -69,13 +71,26 @@ const distributedPolicy = z.object({
   undelegable: texts.optional(),
   /** The upstreams of the apps that rules name, by host name. */
   upstreams: z.array(z.tuple([z.string(), z.object({ leaf: z.string(), node: z.string(), port: z.int() })])).optional(),
-  rules: z.array(distributedRule),
+  rules: z.array(z.unknown()),
   /**
    * Post-quantum recipients and the record rules that use them. For an agent that does not read this key, the top-level
    * `rules` have a deny rule of the same name in place of each of these record rules.
    */
   postQuantum: z.object({ recipients: texts, rules: z.array(distributedRule) }).optional(),
 });
+
+/** By their JSON. Validation takes most of the time of decoding, and most changes affect one rule. */
+const receivedRules = new RecentResults<DistributedRule | undefined>();
+const decodedRules = new WeakMap<
+  DistributedRule,
+  {
+    capabilities: readonly string[];
+    used: Map<string, Target | undefined>;
+    rules: readonly (Rule | undefined)[];
+  }
+>();
+/** Everything but the rules. */
+let lastFrame: { readonly text: string; readonly frame: Policy | undefined } | undefined;
 
 /** Serializes a policy. It omits `requireMfa`, which only registries enforce, and the apps with options. */
 export function encodeDistributedPolicy({
@@ -193,18 +208,19 @@ export function decodeDistributedPolicy(text: string, capabilities = CAPABILITIE
   // name, so match them by name and then in order.
   const recordRules = Map.groupBy(postQuantum?.rules ?? [], (rule) => rule['name']);
   const document = { admins, auditors, groups, apps, recordings, cutOpenConnections: String(cutOpenConnections) };
-  const frame = policySchema.safeParse(document).data;
+  const frameText = JSON.stringify(document);
+  if (lastFrame?.text !== frameText) lastFrame = { text: frameText, frame: policySchema.safeParse(document).data };
+  const { frame } = lastFrame;
   const sharing = data.sharing && policySchema.safeParse({ sharing: data.sharing }).data?.sharing;
   const upstreams = new Map(data.upstreams);
+  receivedRules.startRound();
   // The rules are parsed separately, because the rules for approved requests can push their number above the limit for
   // a document.
-  const rules = data.rules.flatMap((rule) =>
-    decodeRule(
-      (rule.effect === 'deny' ? recordRules.get(rule['name'])?.shift() : undefined) ?? rule,
-      capabilities,
-      upstreams,
-    ),
-  );
+  const rules = data.rules.flatMap((each) => {
+    const sent = receivedRules.get(JSON.stringify(each), () => distributedRule.safeParse(each).data);
+    const rule = (sent?.effect === 'deny' ? recordRules.get(sent['name'])?.shift() : undefined) ?? sent;
+    return rule && decodeRuleOnce(rule, capabilities, upstreams);
+  });
   if (frame === undefined || !rules.every((rule) => rule !== undefined)) return undefined;
   const channels = new Map(data.channels);
   const parameters = new Set(data.parameters);
@@ -231,6 +247,22 @@ export function decodeDistributedPolicy(text: string, capabilities = CAPABILITIE
   };
 }
 
+/** Like `decodeRule`, but returns the earlier result unless the capabilities or the upstreams of the rule's apps differ. */
+function decodeRuleOnce(
+  rule: DistributedRule,
+  capabilities: readonly string[],
+  upstreams: ReadonlyMap<string, Target>,
+): readonly (Rule | undefined)[] {
+  const earlier = decodedRules.get(rule);
+  const isCurrent = ([name, target]: [string, Target | undefined]): boolean =>
+    JSON.stringify(upstreams.get(name)) === JSON.stringify(target);
+  if (earlier?.capabilities === capabilities && [...earlier.used].every(isCurrent)) return earlier.rules;
+  const used = new Map<string, Target | undefined>();
+  const rules = decodeRule(rule, capabilities, (name) => used.set(name, upstreams.get(name)).get(name));
+  decodedRules.set(rule, { capabilities, used, rules });
+  return rules;
+}
+
 function isKnownChannel(name: string): name is RecordedChannel {
   return RECORDED_CHANNELS.some((channel) => channel === name);
 }
@@ -240,12 +272,12 @@ function isKnownChannel(name: string): name is RecordedChannel {
  * document schema rejects, so such a rule is parsed as an allow rule and converted back.
  */
 function decodeRule(
-  { reservedFor, ...encoded }: z.output<typeof distributedRule>,
+  { reservedFor, ...encoded }: DistributedRule,
   capabilities: readonly string[],
-  upstreams: ReadonlyMap<string, Target>,
+  findUpstream: (name: string) => Target | undefined,
 ): readonly (Rule | undefined)[] {
   const deniesDatabases = encoded.effect === 'deny' && 'databaseRoles' in encoded;
-  const toApp = (name: string): NamedApp => decodeNamedApp(toNamedApp(name, upstreams.get(name)));
+  const toApp = (name: string): NamedApp => decodeNamedApp(toNamedApp(name, findUpstream(name)));
   return toDocumentRule(deniesDatabases ? { ...encoded, effect: 'allow' } : encoded, capabilities).map((written) => {
     const rule = ruleSchema.safeParse(written).data;
     if (rule === undefined) return undefined;
@@ -258,7 +290,7 @@ function decodeRule(
 }
 
 function toDocumentRule(
-  { effect, subjects, requires, otherwise, ...keys }: z.output<typeof distributedRule>,
+  { effect, subjects, requires, otherwise, ...keys }: DistributedRule,
   capabilities: readonly string[],
 ): readonly object[] {
   if (requires.every((name) => capabilities.includes(name))) return [{ ...keys, [effect]: subjects }];

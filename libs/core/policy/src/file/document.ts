@@ -44,16 +44,26 @@ const MAX_MESSAGE_LENGTH = 200;
 export class PolicyDocument {
   readonly #lines = new LineCounter();
   readonly #text: string;
-  readonly #root: unknown;
+  readonly #maxTokens: number;
+  #parsed: { readonly root: unknown } | undefined;
   #plain: YamlValue | undefined;
   #errorOffset: number | undefined;
   /** YAML syntax errors, and uses of YAML features that policies do not allow. */
   readonly problems: PolicyProblem[] = [];
 
-  /** @param maxTokens See `parseBoundedYaml`. Always pass a limit for newly submitted text. */
-  constructor(text: string, maxTokens = Infinity) {
+  /**
+   * @param maxTokens See `parseBoundedYaml`. Always pass a limit for newly submitted text.
+   * @param plain The values, if the text is known to have no problems. It is then parsed only if a position is needed.
+   */
+  constructor(text: string, maxTokens = Infinity, plain?: YamlValue) {
     this.#text = text;
-    this.#root = this.#parse(maxTokens);
+    this.#maxTokens = maxTokens;
+    this.#plain = plain;
+    if (plain === undefined) this.#parsed = { root: this.#parse() };
+  }
+
+  get #root(): unknown {
+    return (this.#parsed ??= { root: this.#parse() }).root;
   }
 
   /** The document's values; an empty document is an empty mapping. */
@@ -124,8 +134,8 @@ export class PolicyDocument {
     return path.reduce(getChild, this.#root);
   }
 
-  #parse(maxTokens: number): unknown {
-    const parsed = parseBoundedYaml(this.#text, this.#lines, maxTokens);
+  #parse(): unknown {
+    const parsed = parseBoundedYaml(this.#text, this.#lines, this.#maxTokens);
     if (parsed.kind === 'refused') {
       this.#report(parsed.offset, parsed.message);
       return null;

@@ -2,9 +2,11 @@ import { BoundedMap } from '@xylem/base/bounded-map';
 import { findStrayCharacter, removeByteOrderMarks, isBlankYaml } from '@xylem/base/yaml-characters';
 import type { Policy } from '../rules/types.ts';
 import * as z from 'zod';
+import { hasMoreTokens } from './bounded-yaml.ts';
+import { readByEntries } from './policy-text.ts';
 import { MAX_COLLECTED_PROBLEMS, PolicyDocument, mappingToEntries } from './document.ts';
 import type { YamlValue, PolicyProblem } from './document.ts';
-import { POLICY_LIMITS, formatSchemaIssue, policySchema } from './schema.ts';
+import { POLICY_LIMITS, formatSchemaIssue, parsePolicyValues } from './schema.ts';
 import { findSharingProblems } from './sharing-problems.ts';
 import { findStrayPorts, withStrayPorts } from './stray-ports.ts';
 import { pathInRule, subjectPathsInRule } from './warning-paths.ts';
@@ -92,13 +94,15 @@ function read(written: string, known: KnownNames | undefined, isNew: boolean): R
   const text = removeByteOrderMarks(written);
   const cached = validPolicies.get(text);
   if (cached !== undefined && (cached.isNew || !isNew)) return accept(cached, known);
-  const document = new PolicyDocument(text, isNew ? POLICY_LIMITS.tokens : Infinity);
+  const maxTokens = isNew ? POLICY_LIMITS.tokens : Infinity;
+  const values = hasMoreTokens(text, maxTokens) ? undefined : readByEntries(text);
+  const document = new PolicyDocument(text, maxTokens, values);
   const isYaml = document.problems.length === 0;
   const plain = document.plain();
   // After a syntax error, schema errors such as missing keys would be misleading.
   if (!isYaml || document.problems.length >= MAX_COLLECTED_PROBLEMS) return refuse(document.problems, document);
   const problems = [...document.problems];
-  const parsed = policySchema.safeParse(withPairs(plain));
+  const parsed = parsePolicyValues(withPairs(plain));
   for (const issue of parsed.error?.issues.slice(0, MAX_COLLECTED_PROBLEMS) ?? [])
     problems.push(issueToProblem(issue, document));
   if (problems.length >= MAX_COLLECTED_PROBLEMS) return refuse(problems, document);

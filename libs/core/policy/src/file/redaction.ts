@@ -2,6 +2,7 @@
 import type { Policy } from '../rules/types.ts';
 import { PolicyDocument } from './document.ts';
 import type { YamlValue } from './document.ts';
+import { foldPolicyText } from './policy-text.ts';
 import { applyTextEdits } from './text-edits.ts';
 import type { TextEdit } from './text-edits.ts';
 
@@ -23,7 +24,13 @@ export function redactPolicyText(text: string): string {
 export function replaceHeaderValues(text: string, replace: (header: RequestHeader) => string | undefined): string {
   // Skip parsing if the key cannot occur. A backslash counts too, because escapes can spell any quoted key.
   if (!/requestHeaders|\\/.test(text)) return text;
-  const document = new PolicyDocument(text);
+  const hasHeaders = (entry: YamlValue): boolean =>
+    toEntries(entry)
+      .values()
+      .some((app) => toEntries(app).has('requestHeaders'));
+  const document = new PolicyDocument(
+    foldPolicyText(text, (section, entry) => section === 'apps' && hasHeaders(entry)).text,
+  );
   const apps = toEntries(toEntries(document.plain()).get('apps'));
   const edits = [...apps].flatMap(([host, app]) =>
     [...toEntries(toEntries(app).get('requestHeaders')).keys()].flatMap((name): TextEdit[] => {

@@ -276,14 +276,37 @@ export const policySchema = z
       admins: admins ?? [],
       ...(auditors && { auditors }),
       ...(requireMfa && { requireMfa: requireMfa.filter((subject) => subject !== undefined) }),
-      // A rule that named only `anonymous` matches no users. Readers of the distributed form reject a rule without subjects.
-      rules: (rules ?? []).filter(({ subjects }) => subjects.length > 0),
+      rules: (rules ?? []).filter(hasSubjects),
       ...(apps === undefined ? {} : { apps: new Map(apps) }),
-      ...(sharing && { sharing: sharing.filter(({ subjects }) => subjects.length > 0) }),
+      ...(sharing && { sharing: sharing.filter(hasSubjects) }),
       ...(recordings && { recordingRecipients: recordings.recipients }),
       cutOpenConnections: cutOpenConnections ?? true,
     }),
   );
+
+const validRules = new WeakMap<object, Rule>();
+
+/** Returns undefined if the rule is invalid. Each value is validated once, because versions share their unchanged rules. */
+export function readRule(value: unknown): Rule | undefined {
+  if (!isRecord(value)) return undefined;
+  const rule = validRules.get(value) ?? ruleSchema.safeParse(value).data;
+  if (rule !== undefined) validRules.set(value, rule);
+  return rule;
+}
+
+/** Like `policySchema.safeParse`, but does not validate a rule again. */
+export function parsePolicyValues(values: unknown): z.ZodSafeParseResult<Policy> {
+  if (!isRecord(values) || !Array.isArray(values['rules']) || values['rules'].length > POLICY_LIMITS.rules)
+    return policySchema.safeParse(values);
+  const [frame, rules] = [policySchema.safeParse({ ...values, rules: [] }), values['rules'].map(readRule)];
+  if (!frame.success || !rules.every((rule) => rule !== undefined)) return policySchema.safeParse(values);
+  return { success: true, data: { ...frame.data, rules: rules.filter(hasSubjects) } };
+}
+
+/** A rule that named only `anonymous` matches no users. Readers of the distributed form reject a rule without subjects. */
+function hasSubjects({ subjects }: Pick<Rule, 'subjects'>): boolean {
+  return subjects.length > 0;
+}
 
 /** The keys of a policy document and of its rules, as they are written. */
 export type PolicyKey = keyof z.input<typeof policySchema>;

@@ -10,6 +10,7 @@ import { toMapping } from './apps.ts';
 import { PolicyDocument } from './document.ts';
 import type { YamlPath } from './document.ts';
 import { formatSubject } from './grammar.ts';
+import { foldPolicyText, readByEntries } from './policy-text.ts';
 import { STAND_IN_MARK, readPolicy } from './read-policy.ts';
 import { POLICY_LIMITS } from './schema.ts';
 import { applyTextEdits } from './text-edits.ts';
@@ -33,11 +34,16 @@ type WrittenPolicy = z.output<typeof writtenPolicy>;
 
 /** Returns the text to store, and the edits that turn it back into `source`. */
 export function toStoredText(source: string): { readonly yaml: string; readonly undo: TextEdit[] } {
-  const document = LATER_SYNTAX.test(source) ? new PolicyDocument(source) : undefined;
-  const written = writtenPolicy.safeParse(document?.plain()).data;
-  if (document === undefined || written === undefined) return { yaml: source, undo: [] };
+  if (!LATER_SYNTAX.test(source)) return { yaml: source, undo: [] };
+  // Only the entries with later syntax are edited, so only their positions are needed.
+  const document = new PolicyDocument(
+    foldPolicyText(source, (_, value) => LATER_SYNTAX.test(JSON.stringify(value))).text,
+  );
+  const plain = readByEntries(source) ?? document.plain();
+  const [written, shown] = [plain, document.plain()].map((each) => writtenPolicy.safeParse(each).data);
+  if (written === undefined || shown === undefined) return { yaml: source, undo: [] };
   // An edit through 0.8 may have left stand-ins in the policy.
-  const taken = JSON.stringify(document.plain()).toLowerCase();
+  const taken = JSON.stringify(plain).toLowerCase();
   let mark = STAND_IN_MARK;
   for (let number = 2; taken.includes(mark); number += 1) mark = `${STAND_IN_MARK}-${number}`;
   const { apps, rules } = planStandIns(source, written, mark);
@@ -52,12 +58,12 @@ export function toStoredText(source: string): { readonly yaml: string; readonly 
     ...(document.has(['rules']) || rules.length === 0
       ? prepend(['rules'], rules)
       : prepend([], [`"rules": [${rules.join(', ')}]`])),
-    ...Object.keys(written.apps).flatMap((host) => {
+    ...Object.keys(shown.apps).flatMap((host) => {
       const { key } = document.findEntry(['apps'], host);
       const later = ['plainIdentityHeaders', 'routes'].flatMap((option) => remove(['apps', host], option));
       return [...rename(host, key && [key.start, key.end]), ...later];
     }),
-    ...written.rules.flatMap(({ apps: hosts = [] }, position) =>
+    ...shown.rules.flatMap(({ apps: hosts = [] }, position) =>
       hosts.flatMap((host, index) => rename(host, document.findRange(['rules', position, 'apps', index]))),
     ),
   ].sort(([offsetA, lengthA], [offsetB, lengthB]) => offsetA - offsetB || lengthA - lengthB);

@@ -1,5 +1,6 @@
 import { listFirst, formatTarget, explain, formatExplanation, suggest } from '@xylem/base';
 import { formatLabelSelector, matchesLabelSelector } from '../labels/selector.ts';
+import type { LabelSelector } from '../labels/selector.ts';
 import { getNodeLabels } from '../labels/site-labels.ts';
 import type { SiteLabelMap } from '../labels/site-labels.ts';
 import { formatExpiry, hasRuleExpired } from '../rules/expiry.ts';
@@ -212,11 +213,21 @@ function labelWarnings(rules: readonly Rule[], sites: SiteLabelMap): readonly Po
     site.labels,
     ...[...site.nodes.keys()].map((node) => getNodeLabels(site, node)),
   ]);
-  const distinct = [...new Map(all.map((labels) => [JSON.stringify(labels), labels])).values()];
+  const pairs = all.flatMap((labels) =>
+    Object.entries(labels).map(([key, value]) => ({ pair: `${key}=${value}`, labels })),
+  );
+  const byPair = Map.groupBy(pairs, ({ pair }) => pair);
+  const distinct = [...new Map(all.map((labels) => [JSON.stringify(labels), { labels }])).values()];
+  const listCandidates = (selector: LabelSelector): typeof distinct =>
+    selector.reduce((fewest, { key, values: [value = '*', ...more], isNegated }) => {
+      if (isNegated === true || more.length > 0 || value.includes('*')) return fewest;
+      const own = byPair.get(`${key}=${value}`) ?? [];
+      return own.length < fewest.length ? own : fewest;
+    }, distinct);
   let left = MAX_LABEL_COMPARISONS;
   return rules.flatMap(({ name, labels }) => {
-    if (labels === undefined || distinct.some((each) => (left -= 1) < 0 || matchesLabelSelector(labels, each)))
-      return [];
+    if (labels === undefined) return [];
+    if (listCandidates(labels).some((each) => (left -= 1) < 0 || matchesLabelSelector(labels, each.labels))) return [];
     const explanation = explain(
       `rule ${name}: no site or node has ${formatLabelSelector(labels)} yet`,
       suggest('see-labels', '', 'check the spelling, or'),

@@ -8,7 +8,7 @@ import { stricterMfa } from './mfa.ts';
 import { matchesTargetHost } from './networks.ts';
 import { matchesPattern } from './pattern.ts';
 import { coversPort, firstPortOutside, includesPort } from './ports.ts';
-import { isAdmin, matchesSubject, resolvePrincipals, listSubjectKeys, matchesOnlyUnconfirmed } from './principals.ts';
+import { isAdmin, matchesSubject, resolvePrincipals, matchesOnlyUnconfirmed } from './principals.ts';
 import type { Principals } from './principals.ts';
 import {
   explainAllow,
@@ -56,7 +56,7 @@ export function evaluatePolicy(policy: Policy, query: PolicyQuery): PolicyDecisi
   let recording: Rule | undefined;
   let sealing: Rule | undefined;
   let mfa: MfaRequirement | undefined;
-  for (const rule of findCandidateRules(policy, listSubjectKeys(principals), query.leaf)) {
+  for (const rule of findCandidateRules(policy, principals, query.leaf)) {
     if (!matchesUserAndLeaf(rule, principals, query) || !matchesTarget(rule, query)) continue;
     if (rule.reservedFor !== undefined) reserving = firstByName(reserving, rule);
     else if (rule.effect === 'deny') denying = firstByName(denying, rule);
@@ -80,7 +80,7 @@ export function evaluatePolicy(policy: Policy, query: PolicyQuery): PolicyDecisi
 export function evaluatePolicyForAnyPort(policy: Policy, asked: Omit<PolicyQuery, 'port'>): PolicyDecision {
   const query = { ...asked, isCluster: isClusterTarget(asked) };
   const principals = resolvePrincipals(policy, query.user, query.groups);
-  const rules = findCandidateRules(policy, listSubjectKeys(principals), query.leaf).filter((rule) =>
+  const rules = findCandidateRules(policy, principals, query.leaf).filter((rule) =>
     matchesUserAndLeaf(rule, principals, query),
   );
   const denied = collectPorts(rules, 'deny', query);
@@ -124,14 +124,14 @@ export function allowedDatabaseRoles(policy: Policy, query: PolicyQuery): readon
 /** Returns the active rules that match the user and the leaf cluster, whatever their targets are. */
 export function listUserRules(policy: Policy, query: Omit<PolicyQuery, 'node' | 'port'>): readonly Rule[] {
   const principals = resolvePrincipals(policy, query.user, query.groups);
-  return findCandidateRules(policy, listSubjectKeys(principals), query.leaf).filter((rule) =>
+  return findCandidateRules(policy, principals, query.leaf).filter((rule) =>
     matchesUserAndLeaf(rule, principals, query),
   );
 }
 
 export function listMatchingRules(policy: Policy, query: PolicyQuery): readonly Rule[] {
   const principals = resolvePrincipals(policy, query.user, query.groups);
-  return findCandidateRules(policy, listSubjectKeys(principals), query.leaf)
+  return findCandidateRules(policy, principals, query.leaf)
     .filter((rule) => matchesUserAndLeaf(rule, principals, query))
     .filter((rule) => matchesTarget(rule, query));
 }
@@ -146,7 +146,7 @@ export function findRestrictingRule(
   port: number | 'any',
 ): Rule | undefined {
   const principals = resolvePrincipals(policy, query.user, query.groups);
-  const matching = findCandidateRules(policy, listSubjectKeys(principals), query.leaf)
+  const matching = findCandidateRules(policy, principals, query.leaf)
     .filter((rule) => rule.effect !== 'allow' && matchesUserAndLeaf(rule, principals, query))
     .filter((rule) =>
       port === 'any' ? matchingTargets(rule, query).length > 0 : matchesTarget(rule, { ...query, port }),
@@ -161,7 +161,7 @@ export function findMfaRequirement(
   port: number | 'any',
 ): MfaRequirement | undefined {
   const principals = resolvePrincipals(policy, query.user, query.groups);
-  return findCandidateRules(policy, listSubjectKeys(principals), query.leaf)
+  return findCandidateRules(policy, principals, query.leaf)
     .filter((rule) => rule.mfaMs !== undefined && matchesUserAndLeaf(rule, principals, query))
     .filter((rule) => matchingTargets(rule, query).some((target) => port === 'any' || includesPort(target, port)))
     .reduce<MfaRequirement | undefined>((found, rule) => stricterMfa(found, rule), undefined);

@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { distribute } from '../testing/rules.ts';
 import { readPolicy } from '../file/read-policy.ts';
 import { compareRuleSets } from '../diff/compare-rules.ts';
+import { finishSteps } from './steps.ts';
 import { allowedPublishLocations, allowedSshLogins, evaluatePolicy } from './decide.ts';
 import { evaluateGrant, listPrivileges } from './grant.ts';
 import { KUBERNETES_NODE } from './kubernetes.ts';
@@ -114,7 +115,9 @@ test('a policy diff names the groups that change', () => {
   const [before, after] = [parse(grant('view')).rules, parse(grant('admin')).rules];
   const budget = { spend: () => undefined } as unknown as Parameters<typeof compareRuleSets>[2];
   assert.deepEqual(
-    compareRuleSets([before, after], [...before, ...after], budget).map(({ kind, access }) => `${kind} ${access}`),
+    finishSteps(compareRuleSets([before, after], [...before, ...after], budget)).map(
+      ({ kind, access }) => `${kind} ${access}`,
+    ),
     [
       'gains Kubernetes group admin on xylem-kubernetes.berlin',
       'loses Kubernetes group view on xylem-kubernetes.berlin',

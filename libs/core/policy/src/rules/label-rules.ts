@@ -16,14 +16,24 @@ import type { Policy, PolicyQuery, Rule } from './types.ts';
  */
 const MAX_CACHED_RULES = 256;
 const NONE: readonly Rule[] = [];
+/** The key of the rules that require no exact value. */
+const UNINDEXED = '';
+
+/** Rules by `key=value`. */
+type LabelIndex = ReadonlyMap<string, readonly { readonly rule: Rule; readonly position: number }[]>;
 
 /** Resolves the label rules of one policy. A label change leaves the results for other leaf clusters cached. */
 export class LabelRuleResolver {
   readonly #rules: readonly Rule[];
   readonly #resolved = new WeakMap<SiteLabels, readonly Rule[]>();
+  #byLabel: LabelIndex | undefined;
 
   constructor(rules: readonly Rule[]) {
     this.#rules = rules.filter(({ labels }) => labels !== undefined);
+  }
+
+  get count(): number {
+    return this.#rules.length;
   }
 
   /**
@@ -41,13 +51,37 @@ export class LabelRuleResolver {
     if (cached !== undefined) return cached;
     if (candidates !== undefined && site.nodes.size === 0)
       return candidates.filter(({ labels }) => labels !== undefined && matchesLabelSelector(labels, site.labels));
-    const resolved =
-      site.nodes.size === 0
-        ? this.#rules.filter(({ labels = [] }) => matchesLabelSelector(labels, site.labels))
-        : narrowToNodes(this.#rules, site);
+    const resolved = site.nodes.size === 0 ? this.#findBySiteLabels(site) : narrowToNodes(this.#rules, site);
     if (resolved.length <= MAX_CACHED_RULES || site.nodes.size > 0) this.#resolved.set(site, resolved);
     return resolved;
   }
+
+  #findBySiteLabels({ labels }: SiteLabels): readonly Rule[] {
+    const index = (this.#byLabel ??= indexByLabel(this.#rules));
+    const candidates = [...(index.get(UNINDEXED) ?? [])];
+    for (const [key, value] of Object.entries(labels)) candidates.push(...(index.get(`${key}=${value}`) ?? []));
+    return candidates
+      .filter(({ rule }) => matchesLabelSelector(rule.labels ?? [], labels))
+      .sort((a, b) => a.position - b.position)
+      .map(({ rule }) => rule);
+  }
+}
+
+/** Lists each rule under the values of one requirement without wildcards: that which the fewest rules share. */
+function indexByLabel(rules: readonly Rule[]): LabelIndex {
+  const exact = rules.map(({ labels = [] }) =>
+    labels
+      .filter(({ values, isNegated }) => isNegated !== true && !values.some((value) => value.includes('*')))
+      .map(({ key, values }) => [...new Set(values)].map((value) => `${key}=${value}`)),
+  );
+  const uses = Map.groupBy(exact.flat(2), (pair) => pair);
+  const count = (pairs: readonly string[]): number =>
+    pairs.reduce((sum, pair) => sum + (uses.get(pair)?.length ?? 0), 0);
+  const entries = rules.flatMap((rule, position) => {
+    const [rarest = [UNINDEXED]] = exact[position]?.sort((a, b) => count(a) - count(b)) ?? [];
+    return rarest.map((pair) => ({ pair, rule, position }));
+  });
+  return Map.groupBy(entries, ({ pair }) => pair);
 }
 
 function narrowToNodes(rules: readonly Rule[], site: SiteLabels): readonly Rule[] {

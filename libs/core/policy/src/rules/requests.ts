@@ -7,7 +7,7 @@ import { matchesTargetHost } from './networks.ts';
 import { matchesPattern } from './pattern.ts';
 import { includesPort } from './ports.ts';
 import { listSubjectKeys, matchesSubject, resolvePrincipals } from './principals.ts';
-import { findCandidateRules, getRuleIndex, subjectKey } from './rule-index.ts';
+import { findCandidateRules, getRuleIndex } from './rule-index.ts';
 import type { Policy, PolicyQuery, RequestableRule, Rule, Subject } from './types.ts';
 import { matchesApp } from './apps.ts';
 
@@ -27,7 +27,7 @@ export function isRequestableRule(rule: Rule): rule is RequestableRule {
 /** Returns the rules under which the user may request the target, sorted by name. Port 0 matches any port. */
 export function findRequestableRules(policy: Policy, query: PolicyQuery): readonly RequestableRule[] {
   const principals = resolvePrincipals(policy, query.user, query.groups);
-  const candidates = findCandidateRules(policy, listSubjectKeys(principals), query.leaf).filter(isRequestableRule);
+  const candidates = findCandidateRules(policy, principals, query.leaf).filter(isRequestableRule);
   return [...new Set(candidates)]
     .filter(
       (rule) =>
@@ -77,16 +77,25 @@ export function findUnapprovableRules(
 ): { readonly rule: string; readonly users: readonly string[] }[] {
   const rules = policy.rules.filter(isRequestableRule).filter((rule) => !hasRuleExpired(rule, nowMs));
   if (rules.length === 0) return [];
-  const memberships = users
-    .filter(({ disabled }) => disabled !== true)
-    .flatMap(({ name, groups }) =>
-      listSubjectKeys(resolvePrincipals(policy, name, groups)).map((key) => ({ key, name })),
-    );
-  const bySubject = Map.groupBy(memberships, ({ key }) => key);
+  const enabled = users.filter(({ disabled }) => disabled !== true);
+  const { groupsOfUser } = getRuleIndex(policy);
+  const named = rules.flatMap(({ subjects, requestable }) => [...subjects, ...requestable.approvers]);
+  const byGroup = new Map(
+    named.flatMap((each) => (each.kind === 'group' ? [[each.group, [] as string[]] as const] : [])),
+  );
+  for (const { name, groups } of enabled)
+    for (const group of [...groups, ...(groupsOfUser.get(name) ?? [])]) {
+      const members = byGroup.get(group);
+      if (members?.at(-1) !== name) members?.push(name);
+    }
+  const names = new Set(enabled.map(({ name }) => name));
+  const everyone = [...names];
+  const listOwn = (subject: Subject): readonly string[] => {
+    if (subject.kind === 'group') return byGroup.get(subject.group) ?? [];
+    return subject.kind === 'everyone' ? everyone : [subject.user].filter((name) => names.has(name));
+  };
   const listMembers = (subjects: readonly Subject[], limit?: number): string[] => [
-    ...new Set(
-      subjects.flatMap((each) => bySubject.get(subjectKey(each))?.slice(0, limit) ?? []).map(({ name }) => name),
-    ),
+    ...new Set(subjects.flatMap((each) => listOwn(each).slice(0, limit))),
   ];
   return rules.flatMap(({ name, subjects, requestable }) => {
     // Two approvers are always enough, because each can approve the other's requests.

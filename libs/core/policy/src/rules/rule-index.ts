@@ -14,12 +14,16 @@ export interface RuleIndex {
   readonly anyLeaf: readonly Rule[];
   /** Rules by `subjectKey`. */
   readonly bySubject: ReadonlyMap<string, readonly Rule[]>;
+  /** The lists of `bySubject` by group name, which spares a decision a key for each of the user's groups. */
+  readonly byGroup: ReadonlyMap<string, readonly Rule[]>;
   /** The position of each rule in the policy, by rule name. */
   readonly positions: ReadonlyMap<string, number>;
 }
 
 /** Index cache. Policies are immutable, and two that differ only in their labels share an index. */
 const indexes = new WeakMap<Policy['rules'], WeakMap<Policy['groups'], RuleIndex>>();
+/** Most changes of a policy leave the users' memberships as they are. */
+const membersByGroup = new WeakMap<object, Policy['groups']>();
 /** Agents accept at most this many targets per rule. */
 const MAX_TARGETS = 256;
 /** If at most this many rules apply to a user, labels are matched for those rules only, instead of for all rules. */
@@ -48,16 +52,24 @@ export function subjectKey(subject: Subject): string {
 }
 
 /**
- * Returns a superset of the rules that match both the leaf cluster and one of the subjects, possibly with duplicates.
+ * Returns a superset of the rules that match both the leaf cluster and the user, possibly with duplicates.
  * Rules with labels are resolved, so the caller need not check their labels.
- *
- * @param keys The `subjectKey` of every subject that matches the user.
  */
-export function findCandidateRules(policy: Policy, keys: readonly string[], leaf: string): readonly Rule[] {
+export function findCandidateRules(
+  policy: Policy,
+  { user, groups }: { readonly user: string; readonly groups: ReadonlySet<string> },
+  leaf: string,
+): readonly Rule[] {
   if (isShareSite(leaf)) return findLeafRules(policy, leaf);
-  const { byLeaf, anyLeaf, bySubject, labelRules } = getRuleIndex(policy);
+  const { byLeaf, anyLeaf, bySubject, byGroup, labelRules } = getRuleIndex(policy);
   const there = byLeaf.get(leaf) ?? NONE;
-  const theirs = keys.map((key) => bySubject.get(key) ?? NONE);
+  // Looking up each of many groups would take longer than checking the few rules of the leaf cluster.
+  if (there.length + anyLeaf.length < groups.size && labelRules.count < FEW_RULES + groups.size)
+    return [...there, ...anyLeaf, ...labelRules.resolve(policy, leaf)];
+  const theirs = [{ kind: 'everyone' } as const, { kind: 'user', user } as const].map(
+    (subject) => bySubject.get(subjectKey(subject)) ?? NONE,
+  );
+  for (const group of groups) theirs.push(byGroup.get(group) ?? NONE);
   const theirCount = theirs.reduce((sum, { length }) => sum + length, 0);
   const labelled = labelRules.resolve(policy, leaf, theirCount <= FEW_RULES ? theirs.flat() : undefined);
   if (there.length + anyLeaf.length <= theirCount) return [...there, ...anyLeaf, ...labelled];
@@ -92,7 +104,12 @@ function makeIndex({ groups, rules }: Policy): RuleIndex {
     if (rule.leaves.some((pattern) => pattern.includes('*'))) anyLeaf.push(rule);
     else for (const leaf of new Set(rule.leaves)) append(byLeaf, leaf, rule);
   }
-  return { groupsOfUser, byLeaf, anyLeaf, bySubject, positions, labelRules: new LabelRuleResolver(rules) };
+  const byGroup = new Map(
+    [...bySubject].flatMap(([key, own]) =>
+      key.startsWith('group:') ? [[key.slice('group:'.length), own] as const] : [],
+    ),
+  );
+  return { groupsOfUser, byLeaf, anyLeaf, bySubject, byGroup, positions, labelRules: new LabelRuleResolver(rules) };
 }
 
 function append<Value>(lists: Map<string, Value[]>, key: string, value: Value): void {
@@ -114,7 +131,11 @@ export function slicePolicyForLeaf(policy: Policy, leaf: string): Policy {
     .flatMap(({ labels: _labels, ...rule }) => splitTargets({ ...rule, leaves: [leaf] }));
   const named = new Set<string>();
   for (const rule of rules) for (const subject of rule.subjects) if (subject.kind === 'group') named.add(subject.group);
-  const groups = new Map([...policy.groups].filter(([group]) => named.has(group)));
+  const groups = new Map<string, readonly string[]>();
+  for (const group of [...named].sort()) {
+    const members = policy.groups.get(group);
+    if (members !== undefined) groups.set(group, members);
+  }
   const { cutOpenConnections, recordingRecipients } = policy;
   return { groups, admins: [], rules, cutOpenConnections, ...(recordingRecipients && { recordingRecipients }) };
 }
@@ -145,18 +166,20 @@ function splitTargets(rule: Rule): readonly Rule[] {
 /**
  * Returns the policy with external group memberships merged in, so that queries need no `groups`.
  *
- * @param groupsByUser Memberships from the registry's user records.
+ * @param groupsByUser Memberships from the registry's user records, without duplicates. It must never be modified.
  */
 export function mergeGroupMembers(policy: Policy, groupsByUser: ReadonlyMap<string, readonly string[]>): Policy {
-  const groups = new Map<string, Set<string>>();
-  for (const [group, members] of policy.groups) groups.set(group, new Set(members));
-  for (const [user, memberships] of groupsByUser) {
-    for (const group of memberships) {
-      const members = groups.get(group);
-      if (members === undefined) groups.set(group, new Set([user]));
-      else members.add(user);
-    }
-  }
-  const sorted = [...groups.keys()].sort().map((group) => [group, [...(groups.get(group) ?? [])].sort()] as const);
-  return { ...policy, groups: new Map(sorted) };
+  const groups = new Map(membersByGroup.get(groupsByUser) ?? indexMembers(groupsByUser));
+  for (const [group, members] of policy.groups)
+    groups.set(group, [...new Set([...members, ...(groups.get(group) ?? [])])].sort());
+  return { ...policy, groups: new Map([...groups].sort(([a], [b]) => (a < b ? -1 : 1))) };
+}
+
+/** Returns the sorted members of each group. */
+function indexMembers(groupsByUser: ReadonlyMap<string, readonly string[]>): Policy['groups'] {
+  const members = new Map<string, string[]>();
+  for (const user of [...groupsByUser.keys()].sort())
+    for (const group of groupsByUser.get(user) ?? []) append(members, group, user);
+  membersByGroup.set(groupsByUser, members);
+  return members;
 }

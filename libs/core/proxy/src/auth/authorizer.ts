@@ -17,6 +17,7 @@ import {
   mayAgentRecord,
   mayAudit,
   KUBERNETES_NODE,
+  listChangedKeys,
   listRestrictingRules,
   matchesPattern,
   resolvePrincipals,
@@ -91,7 +92,7 @@ export class DialAuthorizer {
   #hasDatabaseRules = false;
   #changes = 0;
   #changedAt = -Infinity;
-  #groupsText = '';
+  #listsText = '';
   #appsText = '';
   #version: number | undefined;
   readonly #onProblem: (detail: string) => void;
@@ -140,16 +141,17 @@ export class DialAuthorizer {
       limitedPublications,
       update.expiringPublications ?? [],
     ];
-    const groupsText = JSON.stringify([groups, lists, userLoginsDigest]);
+    const listsText = JSON.stringify([lists, userLoginsDigest]);
+    const [before, after] = [this.#groups, new Map(groups.map((entry) => [entry.user, entry.groups]))];
+    this.#groups = after;
     this.served.appPins = appPins;
     this.served.http2 = update.http2;
     this.approvedRequests = update.approvedRequests ?? [];
     this.overview.pendingRequests = update.pendingRequests ?? [];
     const areRulesNew = this.#problem === UNKNOWN || update.rules !== this.#rules;
     const isAppsNew = areRulesNew || appsWithOptions !== this.#appsText;
-    if (!isAppsNew && groupsText === this.#groupsText) return false;
-    this.#groupsText = groupsText;
-    this.#groups = new Map(groups.map((entry) => [entry.user, entry.groups]));
+    if (!isAppsNew && listsText === this.#listsText && listChangedKeys(before, after).length === 0) return false;
+    this.#listsText = listsText;
     this.#changed();
     if (areRulesNew) this.#read(update.rules);
     if (isAppsNew) this.#readApps(appsWithOptions);

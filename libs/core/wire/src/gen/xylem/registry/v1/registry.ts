@@ -139,6 +139,9 @@ export interface SessionResponse {
     | //
     /** Sent only to site proxies. */
     { $case: "peerCall"; value: PeerCall }
+    | //
+    /** Sent only if the hello had `reads_group_updates`. It takes effect with the next `security`. */
+    { $case: "groups"; value: GroupUpdate }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -195,7 +198,11 @@ export interface ProxyHello {
     | boolean
     | undefined;
   /** The root proxy passes `site_lists` on to agents. */
-  readsSiteLists?: boolean | undefined;
+  readsSiteLists?:
+    | boolean
+    | undefined;
+  /** The root proxy reads `SessionResponse.groups`. */
+  readsGroupUpdates?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -452,7 +459,17 @@ export interface Security {
    * Set until a rollback of the store is accepted. The policy then grants access only to administrators. This field
    * explains the denials, and decides nothing.
    */
-  isRolledBack?: boolean | undefined;
+  isRolledBack?:
+    | boolean
+    | undefined;
+  /** If set, `groups` is empty, and the memberships are the sum of this session's group updates so far. */
+  usesGroupUpdates?: boolean | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Replaces the memberships of some users. A session starts without any. An empty list removes the user. */
+export interface GroupUpdate {
+  users: UserGroups[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1362,6 +1379,9 @@ export const SessionResponse: MessageFns<SessionResponse> = {
       case "peerCall":
         PeerCall.encode(message.kind.value, writer.uint32(194).fork()).join();
         break;
+      case "groups":
+        GroupUpdate.encode(message.kind.value, writer.uint32(202).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1515,6 +1535,14 @@ export const SessionResponse: MessageFns<SessionResponse> = {
             message.kind = { $case: "peerCall", value: PeerCall.decode(reader, reader.uint32()) };
             continue;
           }
+          case 25: {
+            if (tag !== 202) {
+              break;
+            }
+
+            message.kind = { $case: "groups", value: GroupUpdate.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1637,6 +1665,12 @@ export const SessionResponse: MessageFns<SessionResponse> = {
         }
         break;
       }
+      case "groups": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "groups", value: GroupUpdate.fromPartial(object.kind.value) };
+        }
+        break;
+      }
     }
     return message;
   },
@@ -1735,6 +1769,7 @@ function createBaseProxyHello(): ProxyHello {
     checkpoint: undefined,
     isSiteProxy: undefined,
     readsSiteLists: undefined,
+    readsGroupUpdates: undefined,
     _unknownFields: {},
   };
 }
@@ -1797,6 +1832,9 @@ export const ProxyHello: MessageFns<ProxyHello> = {
     }
     if (message.readsSiteLists !== undefined) {
       writer.uint32(160).bool(message.readsSiteLists);
+    }
+    if (message.readsGroupUpdates !== undefined) {
+      writer.uint32(168).bool(message.readsGroupUpdates);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1958,6 +1996,14 @@ export const ProxyHello: MessageFns<ProxyHello> = {
             message.readsSiteLists = reader.bool();
             continue;
           }
+          case 21: {
+            if (tag !== 168) {
+              break;
+            }
+
+            message.readsGroupUpdates = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2006,6 +2052,7 @@ export const ProxyHello: MessageFns<ProxyHello> = {
     message.checkpoint = object.checkpoint ?? undefined;
     message.isSiteProxy = object.isSiteProxy ?? undefined;
     message.readsSiteLists = object.readsSiteLists ?? undefined;
+    message.readsGroupUpdates = object.readsGroupUpdates ?? undefined;
     return message;
   },
 };
@@ -4152,6 +4199,7 @@ function createBaseSecurity(): Security {
     selfSigned: undefined,
     isOnHold: undefined,
     isRolledBack: undefined,
+    usesGroupUpdates: undefined,
     _unknownFields: {},
   };
 }
@@ -4250,6 +4298,9 @@ export const Security: MessageFns<Security> = {
     }
     if (message.isRolledBack !== undefined) {
       writer.uint32(728).bool(message.isRolledBack);
+    }
+    if (message.usesGroupUpdates !== undefined) {
+      writer.uint32(736).bool(message.usesGroupUpdates);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4499,6 +4550,14 @@ export const Security: MessageFns<Security> = {
             message.isRolledBack = reader.bool();
             continue;
           }
+          case 92: {
+            if (tag !== 736) {
+              break;
+            }
+
+            message.usesGroupUpdates = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4564,6 +4623,78 @@ export const Security: MessageFns<Security> = {
       : undefined;
     message.isOnHold = object.isOnHold ?? undefined;
     message.isRolledBack = object.isRolledBack ?? undefined;
+    message.usesGroupUpdates = object.usesGroupUpdates ?? undefined;
+    return message;
+  },
+};
+
+function createBaseGroupUpdate(): GroupUpdate {
+  return { users: [], _unknownFields: {} };
+}
+
+export const GroupUpdate: MessageFns<GroupUpdate> = {
+  encode(message: GroupUpdate, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.users) {
+      UserGroups.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GroupUpdate {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGroupUpdate();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.users.push(UserGroups.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<GroupUpdate>, I>>(base?: I): GroupUpdate {
+    return GroupUpdate.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<GroupUpdate>, I>>(object: I): GroupUpdate {
+    const message = createBaseGroupUpdate();
+    message.users = object.users?.map((e) => UserGroups.fromPartial(e)) || [];
     return message;
   },
 };
