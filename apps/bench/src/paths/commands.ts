@@ -4,6 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { DISTANT_HOST } from '../distance.ts';
 import { retryUntilReady, runCommand } from '../run.ts';
 import type { BenchCommand } from '../run.ts';
+import { createUserHome, startUp } from '../user-home.ts';
 import { HOSTS } from './scene.ts';
 import type { Scene } from './scene.ts';
 import { lazily } from './trial.ts';
@@ -15,17 +16,21 @@ const PARALLEL = 25;
 export function listCommandRows(scene: Scene): readonly PathRow[] {
   // A shell's own start would hide a part of the gap between two quick commands.
   const run =
-    (command: BenchCommand, expected: RegExp): Attempt =>
+    (command: BenchCommand, expected: RegExp, { env } = scene.home): Attempt =>
     async (trial) =>
-      assert.match(await trial.time(() => runCommand(command, scene.home.env)), expected);
+      assert.match(await trial.time(() => runCommand(command, env)), expected);
   const greet = (command: string): Attempt => printWith(scene, `${command} echo hello`, /^hello$/gm, 1);
   const [withSite, peer] = [greet('xylem ssh shell.berlin'), { name: 'ssh', attempt: greet('ssh-peer node') }];
+  const version = { name: 'xylem --version', attempt: run(['xylem', '--version'], /\d/) };
+  const startBackgroundClient = lazily(async () => {
+    const home = await createUserHome(scene.rig, 'with-up', scene.root);
+    await startUp(scene.rig, home);
+    return home;
+  });
+  const listWithUp: Attempt = async (trial) => run(['xylem', 'ls'], /shell/, await startBackgroundClient())(trial);
   const rows = [
-    {
-      name: 'xylem ls',
-      xylem: run(['xylem', 'ls'], /shell/),
-      peer: { name: 'xylem --version', attempt: run(['xylem', '--version'], /\d/) },
-    },
+    { name: 'xylem ls', xylem: run(['xylem', 'ls'], /shell/), peer: version },
+    { name: 'xylem ls, with xylem up', xylem: listWithUp, peer: version, warmsUp: true },
     {
       name: 'xylem ssh NODE: a command',
       xylem: greet('xylem ssh shell'),
