@@ -76,7 +76,9 @@ export class Scene {
     const launchers = { registry: launcherIn(group) };
     this.rig = await run.createRig({ policy: this.policy, launchers, proxy: { web: this.#certificate } });
     this.cleanup.defer(() => this.rig.close());
-    await (await this.rig.startRegistry()).stop(READY_MS);
+    const empty = await this.rig.startRegistry();
+    await this.#addSshKey();
+    await empty.stop(READY_MS);
     await fillStore(this.rig, buildSizedRecords(this.size));
     await this.restartCrashed();
     this.root = `${DISTANT_HOST}:${portOfAddress(this.proxy.addresses.public)}`;
@@ -196,10 +198,16 @@ export class Scene {
     return port;
   });
 
+  /** Creates the key with which the user logs in to sshd and to the gateway. */
+  async #addSshKey(): Promise<void> {
+    await runCommand(['ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-f', this.path('key')]);
+    const admin = ['--admin-dir', this.path('registry', 'admin'), '--registry', this.rig.registryAddress];
+    await runCommand([...this.rig.xylem, 'users', 'set', USER, '--add-ssh-key', this.path('key.pub'), ...admin]);
+  }
+
   /** One sshd is the server of `ssh -R`, and every node. */
   async #startSsh(): Promise<void> {
     const [{ ssh, sshd: program }, key] = [await findOpenSsh10(), this.path('key')];
-    await runCommand(['ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-f', key]);
     const config = [`AuthorizedKeysFile ${key}.pub`, 'MaxStartups 200', 'PerSourcePenalties no', 'PrintMotd no'];
     this.sshd = await startSshd({ program, config, hasSecondPort: true });
     this.cleanup.defer(() => this.sshd.dispose());
@@ -214,8 +222,6 @@ export class Scene {
       Host server\nPort ${sshdPort}\nHost gateway\nUser shell.berlin\nPort ${portOfAddress(this.root)}\n`,
     );
     appendFileSync(file, `Host node\nPort ${await this.reverseForward(sshdPort)}\n`);
-    const admin = `--admin-dir ${this.path('registry', 'admin')} --registry ${this.rig.registryAddress}`;
-    await this.shell(`xylem users set ${USER} --add-ssh-key ${key}.pub ${admin}`);
     // Ends the resident process.
     this.cleanup.defer(async () => {
       await this.shell('xylem down');
