@@ -25,6 +25,8 @@ export interface Cost extends Outcome {
   readonly proxyStallMs: number;
 }
 
+/** Lets the benchmark's deadline end a slow command, instead of the CLI's shorter one. */
+const PATIENT = '--timeout 60s';
 const PROBE_PAUSE_MS = 10;
 /** The servers count as idle after this long with at most a fifth of a core between them. */
 const IDLE_MS = 300;
@@ -61,7 +63,7 @@ export function listGrowthTasks(scene: Scene): readonly GrowthTask[] {
     // The first apply takes the resources over, after which the other commands could not change them.
     {
       name: 'apply, unchanged',
-      before: `xylem export --out ${folder}; xylem apply ${folder}`,
+      before: `xylem export --out ${folder} ${PATIENT}; xylem apply ${folder} ${PATIENT}`,
       script: `xylem apply ${folder}`,
       expected: /unchanged|no changes|nothing/i,
     },
@@ -84,7 +86,7 @@ export async function measureCost(scene: Scene, { before, script, show, expected
       const ports = scene.rig.recorder.events(EVENT.serviceStarted, scene.registry.name).at(-1)?.fields;
       const addresses = [`127.0.0.1:${Number(ports?.['opsPort'])}`, scene.proxy.addresses.ops];
       const stalls = Promise.all(addresses.map((address) => findLongestStall(address, done.signal)));
-      const output = await trial.time((signal) => scene.shell(script, signal));
+      const output = await trial.time((signal) => scene.shell(`${script} ${PATIENT}`, signal));
       await waitUntilIdle(scene);
       done.abort();
       const [[registryStallMs = 0, proxyStallMs = 0], { cpuSeconds, peakMib }] = [await stalls, readUsage(pid)];
