@@ -104,7 +104,7 @@ export class ObservedRequest {
     this.exchange.onResponse = undefined;
     this.status = status;
     this.firstByteMs = now() - this.arrival.receivedAt;
-    if (status >= 400) this.cause = headerValues(headers, 'xylem-outcome')[0]?.slice(0, MAX_CAUSE_CHARACTERS) ?? '';
+    if (status >= 300) this.cause = headerValues(headers, 'xylem-outcome')[0]?.slice(0, MAX_CAUSE_CHARACTERS) ?? '';
     this.#endUpstream(undefined);
     this.#listener.responded(this);
   }
