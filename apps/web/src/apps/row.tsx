@@ -65,7 +65,7 @@ export function Row({ row: { host, upstream, title, mayOpen, details }, traffic,
           />
         )}
       </td>
-      <td class="wrap traffic" data-heading="Last 15 minutes">
+      <td class="wrap" data-heading="Last 15 minutes">
         <Traffic host={host} traffic={traffic} />
       </td>
 
@@ -128,7 +128,9 @@ function Traffic({ host, traffic }: { readonly host: string } & Pick<RowProps, '
   return (
     <>
       <div class={own === undefined ? 'dim' : undefined}>{counts}</div>
-      {latency !== undefined && <small>{latency}</small>}
+      {latency?.split(', ').map((figure) => (
+        <small key={figure}>{figure}</small>
+      ))}
     </>
   );
 }
