@@ -1,11 +1,12 @@
 /** Two administrators use Files and Terminals on real SSH servers, with late answers and lost connections. */
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
 import { userInfo } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import type { Browser, Page } from 'playwright-core';
+import type { Browser, Page, Request } from 'playwright-core';
 import { openBrowser } from '@xylem/e2e-kit/browser';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
@@ -182,6 +183,54 @@ describe('files and terminals', () => {
     assert.equal(read(home(web, 'app.conf')), 'port=2');
   });
 
+  /** Drops a new folder of random files on a new folder of the node. `assertArrived` compares the two. */
+  async function dropFolder(sizes: Readonly<Record<string, number>>): Promise<{ assertArrived: () => Promise<void> }> {
+    const [here, there] = ['local-', 'remote-'].map((prefix) => fs.mkdtempSync(join(deployment.directory, prefix)));
+    for (const [name, bytes] of Object.entries(sizes)) {
+      fs.mkdirSync(dirname(join(here, 'top', name)), { recursive: true });
+      if (name.endsWith('/')) fs.mkdirSync(join(here, 'top', name));
+      else fs.writeFileSync(join(here, 'top', name), randomBytes(bytes));
+    }
+    await open(there);
+    const devices = await page.context().newCDPSession(page);
+    const data = { items: [], files: [join(here, 'top')], dragOperationsMask: 1 };
+    for (const type of ['dragEnter', 'dragOver', 'drop'] as const)
+      await devices.send('Input.dispatchDragEvent', { type, x: 600, y: 400, data });
+    const count = Object.keys(sizes).length;
+    return {
+      assertArrived: async () => {
+        await page.getByText(`${count} of ${count} files uploaded`).waitFor();
+        execFileSync('diff', ['-r', here, there]);
+      },
+    };
+  }
+
+  test('300 small files take a few requests', async () => {
+    const requests: string[] = [];
+    const note = (request: Request): void => {
+      if (request.method() === 'POST' && request.url().includes('/api/files/')) requests.push(request.url());
+    };
+    page.on('request', note);
+    const names = Array.from({ length: 300 }, (_, index) => `${index % 10}/${index % 30}/${index}.bin`);
+    await (await dropFolder(Object.fromEntries(names.map((name) => [name, 4_096])))).assertArrived();
+    page.off('request', note);
+    // The login, and batches of the smallest size.
+    assert.ok(requests.length <= 7, requests.join('\n'));
+  });
+
+  const MIXED = { 'a/b/small': 10, 'a/empty': 0, 'a/nothing/': 0, 'c/large': 600_000, medium: 100_000 };
+
+  test('a batch whose answer is lost is repeated, and its files do not count as taken', async () => {
+    await page.route(/\/upload-batch\?/, (route) => route.fetch().then(() => route.abort()), { times: 1 });
+    await (await dropFolder(MIXED)).assertArrived();
+  });
+
+  test('a root proxy that takes no batches gets the files singly', async () => {
+    await page.route(/\/upload-batch\?/, (route) => route.fulfill({ status: 404, json: { error: 'Not found.' } }));
+    await (await dropFolder(MIXED)).assertArrived();
+    await page.unrouteAll();
+  });
+
   test('a listing that arrives just after a change does not cancel the refresh', async () => {
     await open(home(web));
     const late = await hold(/\/list\?/);
@@ -307,7 +356,7 @@ describe('files and terminals', () => {
 
   test('no page has thrown an error', () => {
     assert.deepEqual(
-      problems.filter((problem) => !/status of (?:409|503)/.test(problem)),
+      problems.filter((problem) => !/status of (?:404|409|503)/.test(problem)),
       [],
     );
   });

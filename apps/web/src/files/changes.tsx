@@ -22,8 +22,8 @@ export async function fetchListing(at: RemoteDirectory): Promise<Listing> {
 }
 
 /** Uploads files, and asks before it replaces any. Lists the folder again, because others may have changed it. */
-export async function uploadFiles(at: RemoteDirectory, chosen: readonly PendingUpload[]): Promise<void> {
-  const { entries, isCut } = await onThisPage(fetchListing(at));
+export async function uploadFiles(at: RemoteDirectory, reading: Promise<readonly PendingUpload[]>): Promise<void> {
+  const [chosen, { entries, isCut }] = await Promise.all([reading, onThisPage(fetchListing(at))]);
   const names = new Set(entries.map(({ name }) => name));
   const isNew = ({ name }: PendingUpload): boolean => !isCut && !names.has(name.split('/', 1)[0] ?? '');
   startUploads(chosen.filter(isNew), at, true);

@@ -104,7 +104,7 @@ function Folder({ asked, account: { login, logins }, onLogIn }: FolderProps) {
   const [problem, report] = useFailure();
   const upload = (chosen: Promise<readonly PendingUpload[]>): void => {
     report(undefined);
-    chosen.then((files) => uploadFiles(at, files)).catch(report);
+    uploadFiles(at, chosen).catch(report);
   };
   const drag = (event: DragEvent): void => {
     event.preventDefault();

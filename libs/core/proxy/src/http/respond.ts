@@ -125,8 +125,12 @@ function refusalOf(error: unknown): HttpStatusError | undefined {
 }
 
 /** Reads the whole body. Rejects with HttpStatusError if it is too large, and with another error on timeout. */
-export function readRequestBody(request: IncomingMessage, mostBytes = MAX_FORM_BYTES): Promise<Buffer> {
-  const late = setTimeout(() => request.destroy(), BODY_MS);
+export function readRequestBody(
+  request: IncomingMessage,
+  mostBytes = MAX_FORM_BYTES,
+  timeoutMs = BODY_MS,
+): Promise<Buffer> {
+  const late = setTimeout(() => request.destroy(), timeoutMs);
   return readBody(request, mostBytes, () => bodyTooLarge(mostBytes)).finally(() => clearTimeout(late));
 }
 
@@ -136,7 +140,11 @@ export function readRequestBody(request: IncomingMessage, mostBytes = MAX_FORM_B
  */
 export async function withLargeBody<Result>(
   request: IncomingMessage,
-  { caller, mostBytes }: { readonly caller: string; readonly mostBytes: number },
+  {
+    caller,
+    mostBytes,
+    timeoutMs,
+  }: { readonly caller: string; readonly mostBytes: number; readonly timeoutMs?: number },
   use: (body: Buffer) => Promise<Result>,
 ): Promise<Result> {
   const { 'content-length': length = 0, 'transfer-encoding': encoding } = request.headers;
@@ -146,7 +154,7 @@ export async function withLargeBody<Result>(
   if (largeBodies.acquire(caller, bytes).kind === 'refused')
     throw new HttpStatusError(429, 'Too many large requests are in progress. Try again.', { 'Retry-After': 1 });
   try {
-    return await use(await readRequestBody(request, mostBytes));
+    return await use(await readRequestBody(request, mostBytes, timeoutMs));
   } finally {
     largeBodies.release(caller, bytes);
   }

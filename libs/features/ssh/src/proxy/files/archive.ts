@@ -2,8 +2,8 @@ import { posix } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
 import { escapeUnprintable } from '@xylem/base';
 import { ZipFile } from 'yazl';
-import type { RemoteEntry } from './messages.ts';
-import { ConnectionLostError } from './remote-files.ts';
+import type { Listing, RemoteEntry } from './messages.ts';
+import { ConnectionLostError, READ_AHEAD_BYTES } from './remote-files.ts';
 import type { RemoteFiles } from './remote-files.ts';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
 
@@ -19,9 +19,10 @@ const MAX_NAME_BYTES = 134_217_728;
 /** Memory per entry, excluding its name. */
 const ENTRY_BYTES = 500;
 /** Maximum number of files that are being read or queued. */
-const CONCURRENCY = 64;
-/** Files up to this size fit in one SFTP response and are prefetched. */
-const SMALL_BYTES = 65_536;
+const CONCURRENCY = 128;
+/** Memory limit for what has been read of those files. */
+const MAX_AHEAD_BYTES = 4 * READ_AHEAD_BYTES;
+const PARALLEL_LISTINGS = 32;
 const MISSING = 'FILES THAT ARE MISSING HERE.txt';
 const REASONS = new Map([
   [403, 'permission denied'],
@@ -29,6 +30,12 @@ const REASONS = new Map([
 ]);
 /** Path and drive separators of other systems, and control characters. */
 const ODD = /[\\:\p{Cc}\p{Cf}]/gu;
+
+interface Directory {
+  readonly path: string;
+  /** The path in the archive. */
+  readonly inside: string;
+}
 
 /**
  * Streams a directory as a ZIP file. An extra entry names whatever is left out, with the reason: unreadable entries,
@@ -40,34 +47,53 @@ export class Archive {
   readonly #zip = new ZipFile();
   readonly #missing: string[] = [];
   readonly #adding = new Set<Promise<void>>();
+  /** The directories that have been found, but not listed. */
+  readonly #unlisted: Directory[] = [];
   #nameBytes = 0;
+  #aheadBytes = 0;
 
-  constructor(files: RemoteFiles, directory: string) {
+  constructor(files: RemoteFiles, root: Listing) {
     this.#files = files;
     this.#zip.on('error', (error: Error) => this.output.destroy(error));
     this.#zip.outputStream.pipe(this.output);
-    this.#pack(directory).catch((error: unknown) => this.#fail(error));
+    this.#pack(root).catch((error: unknown) => this.#fail(error));
   }
 
   #fail(error: unknown): void {
     this.output.destroy(error instanceof Error ? error : new Error(String(error)));
   }
 
-  async #pack(directory: string): Promise<void> {
-    const name = posix.basename(directory).replace(ODD, '_');
-    await this.#addDirectory(directory, name === '' || name === MISSING ? 'files' : name);
+  async #pack(root: Listing): Promise<void> {
+    const name = posix.basename(root.path).replace(ODD, '_');
+    const top = { path: root.path, inside: name === '' || name === MISSING ? 'files' : name };
+    await this.#addDirectory(top, this.#admit(top, root));
+    while (this.#unlisted.length > 0 && !this.output.destroyed) {
+      const group = this.#unlisted.splice(-PARALLEL_LISTINGS);
+      const listings = await Promise.all(group.map((directory) => this.#list(directory)));
+      for (const [index, directory] of group.entries()) await this.#addDirectory(directory, listings[index]);
+    }
     await Promise.all(this.#adding);
     if (this.#missing.length > 0) this.#zip.addBuffer(Buffer.from(`${this.#missing.join('\n')}\n`), MISSING);
     this.#zip.end();
   }
 
-  async #addDirectory(path: string, inside: string): Promise<void> {
-    const listing = await this.#files.list(path).catch((error: unknown) => this.#leaveOut(path, error));
-    if (listing === undefined) return;
-    const { entries, isCut } = listing;
+  async #list(directory: Directory): Promise<readonly RemoteEntry[] | undefined> {
+    const listing = await this.#files
+      .list(directory.path)
+      .catch((error: unknown) => this.#leaveOut(directory.path, error));
+    return listing && this.#admit(directory, listing);
+  }
+
+  /** Counts a listing against the memory limit. */
+  #admit({ path, inside }: Directory, { entries, isCut }: Listing): readonly RemoteEntry[] {
     this.#nameBytes += (entries.length + 1) * (inside.length + ENTRY_BYTES);
     if (isCut || this.#nameBytes > MAX_NAME_BYTES)
       throw new HttpStatusError(409, `${path} contains too many files. Download its subfolders separately.`);
+    return entries;
+  }
+
+  async #addDirectory({ path, inside }: Directory, entries: readonly RemoteEntry[] | undefined): Promise<void> {
+    if (entries === undefined || this.output.destroyed) return;
     this.#zip.addEmptyDirectory(inside);
     const names = chooseNames(entries);
     for (const [index, entry] of entries.entries()) {
@@ -76,46 +102,54 @@ export class Archive {
       if (entry.kind === 'other')
         this.#noteMissing(from, entry.isLink ? 'a link to no regular file' : 'not a regular file');
       else if (entry.kind === 'folder' && entry.isLink) this.#noteMissing(from, 'a link to a folder');
-      else if (entry.kind === 'folder') await this.#addDirectory(from, to);
+      else if (entry.kind === 'folder') this.#unlisted.push({ path: from, inside: to });
       if (entry.kind !== 'file') continue;
+      const ahead = Math.min(entry.bytes, READ_AHEAD_BYTES);
+      this.#aheadBytes += ahead;
       const adding: Promise<void> = this.#addFile(from, to, entry)
         .catch((error: unknown) => this.#fail(error))
-        .then(() => void this.#adding.delete(adding));
+        .then(() => {
+          this.#aheadBytes -= ahead;
+          this.#adding.delete(adding);
+        });
       this.#adding.add(adding);
-      if (this.#adding.size >= CONCURRENCY) await Promise.race(this.#adding);
+      while (this.#adding.size >= CONCURRENCY || this.#aheadBytes >= MAX_AHEAD_BYTES) await Promise.race(this.#adding);
     }
   }
 
   /** Resolves when the file has been packed. */
   async #addFile(path: string, inside: string, { bytes, modifiedMs }: RemoteEntry): Promise<void> {
+    // Read to the end if the size is 0, which virtual files such as those in /proc report.
+    const pieces = this.#files.read(path, 0, bytes || Infinity);
     // Read ahead, so that round trips overlap, and so that an unreadable file is not packed as an empty one.
-    const isSmall = bytes > 0 && bytes <= SMALL_BYTES;
-    const start = await Array.fromAsync(this.#files.read(path, 0, isSmall ? bytes : 0)).catch((error: unknown) =>
-      this.#leaveOut(path, error),
-    );
-    if (start === undefined || this.output.destroyed) return;
+    const first = await pieces.next().catch((error: unknown) => this.#leaveOut(path, error));
+    if (first === undefined || this.output.destroyed) {
+      await pieces.return(undefined);
+      return;
+    }
     const options = {
       mtime: new Date(modifiedMs),
       compressionLevel: COMPRESSION,
       forceZip64Format: bytes > ZIP64_BYTES,
     };
-    // Read to the end if the size is 0, which virtual files such as those in /proc report.
-    const content = Readable.from(isSmall ? start : this.#read(path, bytes || Infinity), { objectMode: false });
+    const content = Readable.from(this.#read(path, first.value, pieces), { objectMode: false });
     const stop = (): void => void content.destroy();
     this.output.once('close', stop);
     content.on('error', (error) => this.output.destroy(error));
     this.#zip.addReadStreamLazy(inside, options, (take) => take(undefined, content));
-    return new Promise((resolve) => {
+    await new Promise<void>((resolve) => {
       content.once('close', () => {
         this.output.off('close', stop);
         resolve();
       });
     });
+    await pieces.return(undefined);
   }
 
-  async *#read(path: string, end: number): AsyncGenerator<Buffer> {
+  async *#read(path: string, first: Buffer | undefined, rest: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+    if (first !== undefined) yield first;
     try {
-      yield* this.#files.read(path, 0, end);
+      yield* rest;
     } catch (error) {
       this.#leaveOut(path, error, 'packed only in part: ');
     }

@@ -8,7 +8,10 @@ import type { RemoteFiles } from './remote-files.ts';
 const MAX_DELETED_ENTRIES = 100_000;
 const MAX_DELETION_MS = 10 * 60_000;
 const MAX_DEPTH = 128;
-const PARALLEL_REQUESTS = 32;
+const PARALLEL_UNLINKS = 512;
+const PARALLEL_LISTINGS = 32;
+/** Below a level with more directories than this, they are listed one at a time, which bounds the paths in memory. */
+const WIDE_LEVEL = 10_000;
 const NOT_FOUND = 404;
 
 /** Resolves the directory of a path, but not its last component. Rejects a path that does not end in a name. */
@@ -41,31 +44,47 @@ export class DirectoryDeletion {
   }
 
   /** @param path A path without symbolic links. */
-  async run(path: string, depth = 0): Promise<void> {
+  run(path: string): Promise<void> {
+    return this.#deleteLevel([path], 0, PARALLEL_LISTINGS);
+  }
+
+  /** Deletes directories of the same depth, `width` at a time. */
+  async #deleteLevel(directories: readonly string[], depth: number, width: number): Promise<void> {
     if (depth > MAX_DEPTH)
       throw new HttpStatusError(
         409,
         `Folders are nested more than ${MAX_DEPTH} deep. Use a terminal to delete the rest.`,
       );
-    for (let isCut = true; isCut;) {
+    for (const group of split(directories, width)) {
+      for (let unread = group; unread.length > 0;) {
+        const { below, cut } = await this.#deleteFiles(unread);
+        if (below.length > 0) await this.#deleteLevel(below, depth + 1, below.length > WIDE_LEVEL ? 1 : width);
+        unread = cut;
+      }
+      await Promise.all(group.map((path) => this.#files.removeDirectory(path)));
+      this.#count(group.length);
+    }
+  }
+
+  /** Deletes all but the subdirectories. Returns those, and the directories that have more entries than were listed. */
+  async #deleteFiles(directories: readonly string[]): Promise<{ below: string[]; cut: string[] }> {
+    const below: string[] = [];
+    const others: string[] = [];
+    const cut: string[] = [];
+    const list = async (path: string): Promise<void> => {
       const listing = await this.#files.list(path);
       // The listing has the resolved path, which differs if the directory was replaced by a link in the meantime.
       if (listing.path !== path) throw new HttpStatusError(409, `"${path}" changed during the deletion. Try again.`);
-      const entries = listing.entries.map(({ name, kind, isLink }) => ({
-        path: posix.join(path, name),
-        isDirectory: kind === 'folder' && !isLink,
-      }));
-      const others = entries.filter(({ isDirectory }) => !isDirectory);
-      for (let at = 0; at < others.length; at += PARALLEL_REQUESTS) {
-        const batch = others.slice(at, at + PARALLEL_REQUESTS);
-        this.#count(batch.length);
-        await Promise.all(batch.map((entry) => this.#files.unlink(entry.path)));
-      }
-      for (const entry of entries) if (entry.isDirectory) await this.run(entry.path, depth + 1);
-      this.#count(1);
-      isCut = listing.isCut && entries.length > 0;
+      for (const { name, kind, isLink } of listing.entries)
+        (kind === 'folder' && !isLink ? below : others).push(posix.join(path, name));
+      if (listing.isCut && listing.entries.length > 0) cut.push(path);
+    };
+    await Promise.all(directories.map(list));
+    for (const group of split(others, PARALLEL_UNLINKS)) {
+      this.#count(group.length);
+      await Promise.all(group.map((path) => this.#files.unlink(path)));
     }
-    await this.#files.removeDirectory(path);
+    return { below, cut };
   }
 
   #count(entries: number): void {
@@ -73,4 +92,8 @@ export class DirectoryDeletion {
     if (this.#entries > MAX_DELETED_ENTRIES || performance.now() > this.#deadlineMs)
       throw new HttpStatusError(409, 'The folder is too large to delete in one step. Delete it again to continue.');
   }
+}
+
+function* split(paths: readonly string[], size: number): Generator<readonly string[]> {
+  for (let at = 0; at < paths.length; at += size) yield paths.slice(at, at + size);
 }

@@ -6,20 +6,23 @@ import type { AuditLog } from '@xylem/audit';
 import { errorMessage, parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import * as z from 'zod';
-import { readJsonBody, sendJsonResponse, sendStreamResponse } from '@xylem/proxy/http/respond';
+import { readJsonBody, sendJsonResponse, sendStreamResponse, withLargeBody } from '@xylem/proxy/http/respond';
 import { nodeAnswersSchema, nodeCredentialSchema } from '../terminals/viewer.ts';
 import { Archive } from './archive.ts';
 import { assertPathIsFree, DirectoryDeletion, resolveEntryPath } from './file-changes.ts';
 import type { SftpSessionPool } from './sftp-pool.ts';
-import { unlessMissing } from './remote-files.ts';
+import { MAX_BATCH_BYTES } from './messages.ts';
 import type { RemoteFiles } from './remote-files.ts';
+import { ensureFolder, uploadBatch } from './upload-batch.ts';
 import type { Upload, Uploads } from './uploads.ts';
 import type { UserPrincipal } from '@xylem/proxy/auth/principal';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
 
-const PATH = /^([^/]+)\/(log-in|list|file|archive|folder|upload|stop-upload|new-folder|rename|delete)$/;
+const PATH = /^([^/]+)\/(log-in|list|file|archive|folder|upload|upload-batch|stop-upload|new-folder|rename|delete)$/;
 const MS_PER_SECOND = 1_000;
 const DRAIN_MS = 10_000;
+/** As long as the web UI waits for the answer to a batch. */
+const BATCH_BODY_MS = 120_000;
 /** Control and format characters, which can make a file name misleading. */
 const ODD = /[\p{Cc}\p{Cf}]/gu;
 const accountName = z.string().max(64);
@@ -63,6 +66,7 @@ export interface FilesApiDeps {
 }
 
 interface FileRequest {
+  readonly user: string;
   readonly files: RemoteFiles;
   readonly uploads: Uploads;
   readonly request: IncomingMessage;
@@ -80,19 +84,14 @@ const ACTIONS: Readonly<Record<string, (context: FileRequest) => Promise<void>>>
   'GET list': async ({ files, response, path }) => sendJsonResponse(response, await files.list(path)),
   'GET file': sendFile,
   'GET archive': async ({ files, response, path, note }) => {
-    const { path: folder } = await files.list(path);
-    await note('file.downloaded', `${folder}/`, 0);
-    const { output } = new Archive(files, folder);
+    const listing = await files.list(path);
+    await note('file.downloaded', `${listing.path}/`, 0);
+    const { output } = new Archive(files, listing);
     await sendStreamResponse(response, 200, [output], attached(`${posix.basename(path) || 'files'}.zip`));
   },
   'POST folder': async ({ files, response, path, note }) => {
     await note('file.uploaded', `${path}/`, 0);
-    await files.makeDirectory(path).catch(async (error: unknown) => {
-      const existing = await unlessMissing(files.stat(path));
-      if (existing === undefined) throw error;
-      if (!existing.isDirectory())
-        throw new HttpStatusError(409, `A file has the name "${posix.basename(path)}". Rename one of the two.`);
-    });
+    await ensureFolder(files, path);
     sendJsonResponse(response, {});
   },
   'POST new-folder': async (context) => {
@@ -129,8 +128,22 @@ const ACTIONS: Readonly<Record<string, (context: FileRequest) => Promise<void>>>
       if (at === 0) await note('file.uploaded', about.path, about.bytes);
       sendJsonResponse(response, await uploads.write(about, at, request.iterator({ destroyOnReturn: false })));
     } catch (error) {
-      // A browser that is still sending would miss the refusal, and report a network failure.
-      await finished(request.resume(), { signal: AbortSignal.timeout(DRAIN_MS) }).catch(() => undefined);
+      await drain(request);
+      throw error;
+    }
+  },
+  'POST upload-batch': async (context) => {
+    const { user, request, response } = context;
+    const stopped = new AbortController();
+    response.once('close', () => stopped.abort(new HttpStatusError(409, 'The upload was stopped.')));
+    const limit = { caller: `uploads/${user}`, mostBytes: MAX_BATCH_BYTES, timeoutMs: BATCH_BODY_MS };
+    try {
+      sendJsonResponse(
+        response,
+        await withLargeBody(request, limit, (body) => uploadBatch(context, body, stopped.signal)),
+      );
+    } catch (error) {
+      await drain(request);
       throw error;
     }
   },
@@ -182,7 +195,7 @@ export class FilesApi {
             );
           },
         );
-      return act({ files, uploads, request, response, query, path, note });
+      return act({ user: principal.user, files, uploads, request, response, query, path, note });
     });
   }
 
@@ -237,6 +250,11 @@ async function applyChange(
   sendJsonResponse(response, {});
 }
 
+/** Discards the rest of a body. A browser that is still sending would miss a refusal, and report a network failure. */
+async function drain(request: IncomingMessage): Promise<void> {
+  await finished(request.resume(), { signal: AbortSignal.timeout(DRAIN_MS) }).catch(() => undefined);
+}
+
 function uploadOf(query: URLSearchParams): Upload & { readonly at: number } {
   const asked = upload.safeParse(Object.fromEntries(query));
   if (!asked.success)
@@ -259,18 +277,22 @@ async function sendFile({ files, request: { headers }, response, path, note }: F
   const isPart = at > 0 && at < size;
   const from = isPart ? at : 0;
   // The status of the response cannot change once the download has begun.
-  files.release(await files.openHandle(path));
-  await note('file.downloaded', path, size - from);
-  const common = { ...attached(posix.basename(path)), ETag: tag, 'Accept-Ranges': 'bytes' };
-  // Send no Content-Length if the size is 0, which virtual files such as those in /proc report.
-  if (size === 0) return sendStreamResponse(response, 200, [Readable.from(files.read(path, 0))], common);
-  const part = isPart ? { 'Content-Range': `bytes ${at}-${size - 1}/${size}` } : {};
-  await sendStreamResponse(response, isPart ? 206 : 200, [Readable.from(files.read(path, from, size))], {
-    ...common,
-    ...part,
-    'Content-Length': size - from,
-    'Last-Modified': new Date(mtime * MS_PER_SECOND).toUTCString(),
-  });
+  const handle = await files.openHandle(path);
+  try {
+    await note('file.downloaded', path, size - from);
+    const common = { ...attached(posix.basename(path)), ETag: tag, 'Accept-Ranges': 'bytes' };
+    // Send no Content-Length if the size is 0, which virtual files such as those in /proc report.
+    if (size === 0) return await sendStreamResponse(response, 200, [Readable.from(files.read(handle, 0))], common);
+    const part = isPart ? { 'Content-Range': `bytes ${at}-${size - 1}/${size}` } : {};
+    await sendStreamResponse(response, isPart ? 206 : 200, [Readable.from(files.read(handle, from, size))], {
+      ...common,
+      ...part,
+      'Content-Length': size - from,
+      'Last-Modified': new Date(mtime * MS_PER_SECOND).toUTCString(),
+    });
+  } finally {
+    files.release(handle);
+  }
 }
 
 /** Returns headers that make the browser download the content instead of rendering it. */

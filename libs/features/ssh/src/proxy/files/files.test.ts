@@ -22,7 +22,7 @@ import { after, before, describe, test } from 'node:test';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
-import type { Listing, UploadState } from './messages.ts';
+import type { BatchOutcome, Listing, UploadState } from './messages.ts';
 import { AccessService } from '@xylem/wire/access';
 import { claimedBy, World } from '@xylem/root-proxy/testing/world';
 import type { WorldProxy } from '@xylem/root-proxy/testing/world';
@@ -98,6 +98,37 @@ describe('file transfers', () => {
     assert.deepEqual(await (await fetch(url, { headers: headers() })).json(), { bytes: 0, isDone: false });
     assert.deepEqual(await send('newnew'), { bytes: 6, isDone: true });
     assert.equal(readFileSync(join(folder, 'unnamed'), 'utf8'), 'newnew');
+  });
+
+  test('audits each entry of a batch, and writes nothing if it cannot or the body is malformed', async (t) => {
+    const entries = [
+      { name: 'batch/', bytes: 0 },
+      { name: 'batch/a', bytes: 1 },
+      { name: 'batch/b', bytes: 2 },
+    ];
+    const index = JSON.stringify({
+      entries: entries.map((entry) => ({ ...entry, id: 'x' })),
+      isNew: true,
+      step: 'start',
+    });
+    const send = (body: string) => fetch(urlOf('upload-batch', ''), { method: 'POST', headers: headers(), body });
+    const statuses = async () =>
+      ((await (await send(`${index}\nabb`)).json()) as BatchOutcome).failures.map((failure) => failure?.status);
+    for (const body of ['', index, `${index}\nab`, `${index}\nabbc`, '{}\n'])
+      assert.equal((await send(body)).status, 400);
+    assert.equal((await send('x'.repeat(4 * MEBIBYTE + 1))).status, 413);
+    const broken = t.mock.method(FilesApi.prototype, 'auditTransfer', () => Promise.reject(new Error('a full disk')));
+    assert.deepEqual([await statuses(), existsSync(join(folder, 'batch'))], [[503, 503, 503], false]);
+    broken.mock.restore();
+    assert.deepEqual(await statuses(), [undefined, undefined, undefined]);
+    assert.equal(readFileSync(join(folder, 'batch/b'), 'utf8'), 'bb');
+    assert.deepEqual(
+      proxy.log
+        .filter((line) => line['kind'] === 'file.uploaded')
+        .slice(-3)
+        .map((line) => line['subject']),
+      entries.map(({ name }) => `web.berlin:80${folder}/${name}`),
+    );
   });
 
   test('audits a transfer before it starts, and rejects it if a required audit record cannot be written', async (t) => {

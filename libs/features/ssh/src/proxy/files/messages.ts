@@ -34,3 +34,25 @@ export interface UploadState {
   /** True once the file is complete and has its final name. */
   readonly isDone: boolean;
 }
+
+/** Limits of a batch: a request that uploads folders and whole files. The bytes include its first line. */
+export const MAX_BATCH_BYTES = 4_194_304;
+export const MAX_BATCH_ENTRIES = 250;
+
+/** The first line of a batch. The contents of the files follow in the same order, with nothing between them. */
+export interface BatchIndex {
+  /** Each name is relative to the request's path. A folder's name ends in `/`, and precedes the names in it. */
+  readonly entries: readonly { readonly name: string; readonly bytes: number; readonly id: string }[];
+  /** Set unless the user has agreed to replace existing files. */
+  readonly isNew: boolean;
+  /**
+   * With `repeat` and `stop`, an earlier request for these entries may have been carried out, wholly or in part. `stop`
+   * only removes their partial files, and no contents follow.
+   */
+  readonly step: 'start' | 'repeat' | 'stop';
+}
+
+/** The outcome of each entry of a batch: null, or the status and message of its failure. */
+export interface BatchOutcome {
+  readonly failures: readonly ({ readonly status: number; readonly message: string } | null)[];
+}

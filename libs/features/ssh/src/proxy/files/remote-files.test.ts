@@ -58,15 +58,15 @@ test('A43: archiving endlessly nested directories stops at a limit', async () =>
     await new Promise(setImmediate);
     return { path, entries, isCut: false };
   };
-  const { output } = new Archive({ list } as unknown as RemoteFiles, '/home');
+  const { output } = new Archive({ list } as unknown as RemoteFiles, await list('/home'));
   await assert.rejects(once(output.resume(), 'end'), /contains too many files/);
 });
 
 test('an archive has no two entries of one name, even if the node lists a name twice', async () => {
   const entry = { name: 'twice', kind: 'file', isLink: false, bytes: 1, modifiedMs: 0 };
   const list = (path: string) => Promise.resolve({ path, entries: [entry, entry], isCut: false });
-  const files = { list, read: () => [Buffer.from('x')] } as unknown as RemoteFiles;
-  const packed = await text(new Archive(files, '/FILES THAT ARE MISSING HERE.txt').output);
+  const files = { list, read: () => Readable.from([Buffer.from('x')]).iterator() } as unknown as RemoteFiles;
+  const packed = await text(new Archive(files, await list('/FILES THAT ARE MISSING HERE.txt')).output);
   assert.ok(packed.includes('files/twice') && packed.includes('files/(1) twice'));
 });
 

@@ -15,13 +15,19 @@ const MAX_ENTRIES = 10_000;
 const NO_NAME = 1_000;
 /** Maximum name and path lengths, as on Linux. SFTP itself allows 256 KiB for each. */
 const LONGEST_NAME = 255;
-const LONGEST_PATH = 4_096;
+export const LONGEST_PATH = 4_096;
 const PIECE_BYTES = 65_536;
 /**
  * Maximum concurrent SFTP requests per transfer. They fill the 2 MiB window of an SSH channel, which allows 40 MB/s at
  * a round-trip time of 50 ms.
  */
 const MAX_PIECES = 32;
+/** ssh2 sends a longer write in several steps, each after the answer to the last, unless the server is OpenSSH. */
+const SINGLE_WRITE_BYTES = 31_000;
+/** How many READDIR requests travel together, at first and later. OpenSSH answers each with up to 100 entries. */
+const [FIRST_READDIRS, LATER_READDIRS] = [5, 48];
+/** How much of a file `read` requests before it is needed. */
+export const READ_AHEAD_BYTES = MAX_PIECES * PIECE_BYTES;
 /** SFTP version 3 status codes. */
 const [NO_SUCH_FILE, PERMISSION_DENIED] = [2, 3];
 const MS_PER_SECOND = 1_000;
@@ -46,7 +52,10 @@ export class RemoteFiles {
   /** Reject functions of the outstanding requests. */
   readonly #waiting = new Set<(error: Error) => void>();
   readonly #denial: () => string | undefined;
+  /** Servers reuse handles, so a second CLOSE could close another file. */
+  readonly #closedHandles = new WeakSet<Buffer>();
   #isOver = false;
+  #canCopy = false;
 
   private constructor(client: Client, sftp: SFTPWrapper, denial: () => string | undefined) {
     this.#denial = denial;
@@ -78,41 +87,29 @@ export class RemoteFiles {
     });
   }
 
+  /** Whether `copyOnNode` is known to work. */
+  get canCopy(): boolean {
+    return this.#canCopy;
+  }
+
   close(): void {
     this.#client.end();
   }
 
   /** Lists a directory. A relative path is resolved against the user's home directory. */
   async list(path: string): Promise<Listing> {
-    const absolute = await this.realpath(path === '' ? '.' : path);
+    const opening = this.#request<Buffer>((done) => this.#sftp.opendir(path || '.', done));
+    const reading = opening.then((handle) => this.#readDirectory(handle).finally(() => this.release(handle)));
+    const [absolute, { found, isCut }] = await Promise.all([this.realpath(path || '.'), reading]);
     if (absolute.length > LONGEST_PATH) throw new HttpStatusError(409, 'The directory path is too long.');
-    const handle = await this.#request<Buffer>((done) => this.#sftp.opendir(absolute, done));
-    const found: FileEntryWithStats[] = [];
-    let received = 0;
-    try {
-      while (received < MAX_ENTRIES) {
-        const some = await this.#request<FileEntryWithStats[] | undefined>((done) =>
-          this.#sftp.readdir(handle, (error, list) => (isEnd(error) ? done(null, undefined) : done(error, list))),
-        );
-        if (some === undefined) break;
-        received += some.length || NO_NAME;
-        for (const { filename, attrs } of some) {
-          // Drop extended attributes and the long name, whose size the node controls.
-          if (isEntryName(filename))
-            found.push({ filename, longname: '', attrs: Object.assign(attrs, { extended: {} }) });
-        }
-      }
-    } finally {
-      this.release(handle);
-    }
     // OpenSSH lists nothing in a directory that may be read, but not entered.
     if (found.length === 0)
       await this.stat(`${absolute}/.`).catch((error: unknown) => {
         if (error instanceof ConnectionLostError || (error instanceof HttpStatusError && error.status === 403))
           throw error;
       });
-    const entries = await Promise.all(found.slice(0, MAX_ENTRIES).map((entry) => this.#describe(absolute, entry)));
-    return { path: absolute, entries, isCut: received >= MAX_ENTRIES };
+    const entries = await Promise.all(found.map((entry) => this.#describe(absolute, entry)));
+    return { path: absolute, entries, isCut };
   }
 
   stat(path: string): Promise<Stats> {
@@ -158,14 +155,19 @@ export class RemoteFiles {
     return this.#request((done) => this.#sftp.mkdir(path, (error) => done(error)));
   }
 
-  /** Yields the bytes from `at` to `end` or to the end of the file, reading on demand. */
-  async *read(path: string, at: number, end = Infinity): AsyncGenerator<Buffer> {
-    const handle = await this.openHandle(path);
+  /**
+   * Yields the bytes from `at` to `end` or to the end of the file, reading on demand.
+   *
+   * @param file A path, or a handle, which this closes.
+   */
+  async *read(file: string | Buffer, at: number, end = Infinity): AsyncGenerator<Buffer, undefined> {
+    const handle = typeof file === 'string' ? await this.openHandle(file) : file;
     const ahead: Promise<Buffer>[] = [];
     let next = at;
     try {
-      for (;;) {
-        for (; ahead.length < MAX_PIECES && next < end; next += PIECE_BYTES) {
+      // A file of unknown size is usually empty or short.
+      for (let window = end === Infinity ? 1 : MAX_PIECES; ; window = MAX_PIECES) {
+        for (; ahead.length < window && next < end; next += PIECE_BYTES) {
           const piece = this.#readPiece(handle, next, Math.min(PIECE_BYTES, end - next));
           // Only the first failure is reported. This keeps the others from becoming unhandled rejections.
           piece.catch(() => undefined);
@@ -173,9 +175,11 @@ export class RemoteFiles {
         }
         const piece = await ahead.shift();
         if (piece === undefined || piece.length === 0) return;
+        const isLast = end === Infinity ? piece.length < PIECE_BYTES : ahead.length === 0 && next >= end;
+        // The reader may take its time over the last piece.
+        if (isLast) this.release(handle);
         yield piece;
-        // The file ended in the middle of a piece.
-        if (piece.length < PIECE_BYTES && end === Infinity) return;
+        if (isLast) return;
       }
     } finally {
       this.release(handle);
@@ -187,7 +191,10 @@ export class RemoteFiles {
     return this.#request((done) => this.#sftp.open(path, flags, mode === undefined ? {} : { mode }, done));
   }
 
+  /** Does nothing if the handle has been closed before. */
   closeHandle(handle: Buffer): Promise<void> {
+    if (this.#closedHandles.has(handle)) return Promise.resolve();
+    this.#closedHandles.add(handle);
     return this.#request((done) => this.#sftp.close(handle, (error) => done(error)));
   }
 
@@ -210,13 +217,16 @@ export class RemoteFiles {
    * connection is lost. Resolves with false, and changes nothing, if the server cannot copy (OpenSSH before 9.0).
    */
   async copyOnNode(handle: Buffer, from: string, bytes: number): Promise<boolean> {
+    const measuring = this.#request<Stats>((done) => this.#sftp.fstat(handle, done));
+    measuring.catch(() => undefined);
     const source = await this.openHandle(from);
     const copyFrom = (at: number): Promise<void> =>
       this.#request((done) => this.#sftp.ext_copy_data(source, at, 0, handle, at, (error) => done(error)));
     try {
-      const { size } = await this.#request<Stats>((done) => this.#sftp.fstat(handle, done));
+      const { size } = await measuring;
       // A copy of nothing shows whether the server can copy.
-      if (!(await succeeds(copyFrom(bytes)))) return false;
+      if (!this.#canCopy && !(await succeeds(copyFrom(bytes)))) return false;
+      this.#canCopy = true;
       // The requests travel together. The copy comes last, because OpenSSH drops what is queued when it loses its client.
       await Promise.all([size > bytes && this.truncate(handle, bytes), copyFrom(0)]);
       return true;
@@ -229,28 +239,66 @@ export class RemoteFiles {
     return this.#request((done) => this.#sftp.fsetstat(handle, { size }, (error) => done(error)));
   }
 
-  /** Writes from the offset `start`, and returns the offset of the end. */
-  async write(handle: Buffer, start: number, source: AsyncIterable<Buffer>): Promise<number> {
+  /** Writes from the offset `start`, and returns the offset of the end. No write is outstanding when it settles. */
+  async write(handle: Buffer, start: number, source: AsyncIterable<Buffer> | Iterable<Buffer>): Promise<number> {
     const pending = new Set<Promise<void>>();
     let at = start;
-    for await (const piece of source) {
-      const position = at;
-      const written = this.#request<void>((done) =>
-        this.#sftp.write(handle, piece, 0, piece.length, position, (error) => done(error)),
-      ).then(() => void pending.delete(written));
-      written.catch(() => undefined);
-      pending.add(written);
-      at += piece.length;
-      if (pending.size >= MAX_PIECES) await Promise.race(pending);
+    try {
+      for await (const piece of source) {
+        const written = this.#writePiece(handle, piece, at).then(() => void pending.delete(written));
+        written.catch(() => undefined);
+        pending.add(written);
+        at += piece.length;
+        if (pending.size >= MAX_PIECES) await Promise.race(pending);
+      }
+      await Promise.all(pending);
+    } finally {
+      await Promise.allSettled(pending);
     }
-    await Promise.all(pending);
     return at;
+  }
+
+  /** Writes a whole file and closes it in one round trip. A server handles the requests for one file in order. */
+  async writeAndClose(handle: Buffer, content: Buffer): Promise<void> {
+    const requests = Array.from({ length: Math.ceil(content.length / SINGLE_WRITE_BYTES) }, (_, index) => {
+      const at = index * SINGLE_WRITE_BYTES;
+      return this.#writePiece(handle, content.subarray(at, at + SINGLE_WRITE_BYTES), at);
+    });
+    await Promise.all([...requests, this.closeHandle(handle)]);
+  }
+
+  #writePiece(handle: Buffer, piece: Buffer, at: number): Promise<void> {
+    return this.#request((done) => this.#sftp.write(handle, piece, 0, piece.length, at, (error) => done(error)));
+  }
+
+  async #readDirectory(handle: Buffer): Promise<{ found: FileEntryWithStats[]; isCut: boolean }> {
+    const readSome = (): Promise<FileEntryWithStats[] | undefined> =>
+      this.#request((done) =>
+        this.#sftp.readdir(handle, (error, list) => (isEnd(error) ? done(null, undefined) : done(error, list))),
+      );
+    const found: FileEntryWithStats[] = [];
+    let [received, isComplete] = [0, false];
+    for (let count = FIRST_READDIRS; !isComplete && received < MAX_ENTRIES; count = LATER_READDIRS) {
+      for (const answer of await Promise.allSettled(Array.from({ length: count }, readSome))) {
+        // A server may refuse to read beyond the end.
+        if (answer.status === 'rejected' && !isComplete) throw answer.reason;
+        const some = answer.status === 'fulfilled' ? answer.value : undefined;
+        if (some === undefined) isComplete = true;
+        else received += some.length || NO_NAME;
+        for (const { filename, attrs } of some ?? []) {
+          // Drop extended attributes and the long name, whose size the node controls.
+          if (isEntryName(filename) && found.length < MAX_ENTRIES)
+            found.push({ filename, longname: '', attrs: Object.assign(attrs, { extended: {} }) });
+        }
+      }
+    }
+    return { found, isCut: received >= MAX_ENTRIES };
   }
 
   async #readPiece(handle: Buffer, at: number, length: number): Promise<Buffer> {
     const piece = Buffer.allocUnsafe(length);
     let filled = 0;
-    while (filled < length) {
+    while (filled < length && !this.#closedHandles.has(handle)) {
       const from = filled;
       const read = await this.#request<number>((done) =>
         this.#sftp.read(handle, piece, from, length - from, at + from, (error, bytes) => done(error, bytes)),

@@ -23,7 +23,11 @@ import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
 import { Archive } from './archive.ts';
+import { DirectoryDeletion } from './file-changes.ts';
+import type { BatchIndex } from './messages.ts';
 import { RemoteFiles } from './remote-files.ts';
+import { countRoundTrips } from './testing/round-trips.ts';
+import { uploadBatch } from './upload-batch.ts';
 import { Uploads } from './uploads.ts';
 
 const IS_ROOT = process.getuid?.() === 0;
@@ -77,11 +81,14 @@ for (const [server, flags] of Object.entries({ 'copies on the node': '', 'cannot
       await sshd.dispose();
     });
 
-    async function connect(): Promise<{ client: ssh2.Client; files: RemoteFiles; uploads: Uploads }> {
+    async function connect(
+      observe?: (client: ssh2.Client) => void,
+    ): Promise<{ client: ssh2.Client; files: RemoteFiles; uploads: Uploads }> {
       const client = new ssh2.Client().on('error', () => undefined);
       clients.push(client);
       const [port, privateKey] = [Number(sshd.address.split(':')[1]), readFileSync(inside('key'))];
       await once(client.connect({ host: '127.0.0.1', port, username: ACCOUNT, privateKey }), 'ready');
+      observe?.(client);
       const files = await RemoteFiles.open(client.setNoDelay(true));
       return { client, files, uploads: new Uploads(files) };
     }
@@ -96,8 +103,29 @@ for (const [server, flags] of Object.entries({ 'copies on the node': '', 'cannot
     const uploadTo = (folder: string, bytes = 3) => ({ path: `${folder}/f`, bytes, id: randomUUID(), isNew: false });
     const source = (content: string | Buffer): Readable => Readable.from([Buffer.from(content)]);
 
+    /** Uploads a batch, and returns each entry's failure, or an empty string. */
+    async function sendBatch(
+      session: { files: RemoteFiles; uploads: Uploads },
+      path: string,
+      tree: Readonly<Record<string, string>>,
+      {
+        isNew = true,
+        step = 'start',
+        signal = new AbortController().signal,
+      }: Partial<BatchIndex & { signal: AbortSignal }> = {},
+    ): Promise<string[]> {
+      const entries = Object.entries(tree).map(([name, content]) => ({ name, bytes: content.length, id: name }));
+      const body = `${JSON.stringify({ entries, isNew, step })}\n${step === 'stop' ? '' : Object.values(tree).join('')}`;
+      const { failures } = await uploadBatch(
+        { ...session, path, note: () => Promise.resolve() },
+        Buffer.from(body),
+        signal,
+      );
+      return failures.map((failure) => failure?.message ?? '');
+    }
+
     test('the result is that of scp', async () => {
-      const { uploads } = await connect();
+      const { files, uploads } = await connect();
       const options = ['-F', 'none', '-i', inside('key'), '-P', sshd.address.split(':')[1] ?? ''];
       options.push(
         '-oStrictHostKeyChecking=no',
@@ -107,7 +135,7 @@ for (const [server, flags] of Object.entries({ 'copies on the node': '', 'cannot
       const describeFolder = (cwd: string): string => execFileSync('python3', ['-c', DESCRIBE], { cwd }).toString();
       for (const [name, script, isWritten] of DESTINATIONS) {
         if (flags !== '' && script.endsWith(CLOSED_FOLDER)) continue;
-        const [theirs, ours] = [prepare(script), prepare(script)];
+        const [theirs, ours, batched] = [prepare(script), prepare(script), prepare(script)];
         const scp = spawnSync('scp', [...options, inside('source'), `${ACCOUNT}@127.0.0.1:${theirs}/f`]);
         const [{ status }] = await Promise.allSettled([uploads.write(uploadTo(ours), 0, source('new'))]);
         assert.deepEqual(
@@ -115,7 +143,10 @@ for (const [server, flags] of Object.entries({ 'copies on the node': '', 'cannot
           [isWritten, isWritten],
           `${name} ${scp.stderr.toString()}`,
         );
-        assert.equal(describeFolder(ours), describeFolder(theirs), name);
+        const [failure] = await sendBatch({ files, uploads }, batched, { f: 'new' }, { isNew: false });
+        assert.equal(failure === '', isWritten, name);
+        const expected = describeFolder(theirs);
+        assert.deepEqual([describeFolder(ours), describeFolder(batched)], [expected, expected], name);
       }
     });
 
@@ -226,10 +257,102 @@ for (const [server, flags] of Object.entries({ 'copies on the node': '', 'cannot
       assert.deepEqual([readFileSync(`${folder}/f`, 'utf8'), readdirSync(folder)], ['o', ['f']]);
     });
 
+    test('each entry of a batch has its own outcome, and replaces nothing', async () => {
+      const folder = prepare('echo theirs >taken; own taken; touch file; mkdir -m 777 there');
+      const expected = [
+        ['there/', /^$/],
+        ['there/a', /^$/],
+        ['taken', /created in the meantime/],
+        ['file/', /A file has the name/],
+        ['file/b/', /A file has the name/],
+        ['file/b/c', /A file has the name/],
+        ['../up', /Invalid path/],
+        ['/top', /Invalid path/],
+        ['there', /A folder has this name/],
+        ['last', /^$/],
+      ] as const;
+      const tree = Object.fromEntries(expected.map(([name]) => [name, name.endsWith('/') ? '' : name]));
+      const failures = await sendBatch(await connect(), folder, tree);
+      for (const [index, [name, failure]] of expected.entries()) assert.match(failures[index] ?? '?', failure, name);
+      assert.deepEqual(readdirSync(folder, { recursive: true, encoding: 'utf8' }).toSorted(), [
+        'file',
+        'last',
+        'taken',
+        'there',
+        'there/a',
+      ]);
+      assert.deepEqual(
+        ['taken', 'last'].map((name) => readFileSync(join(folder, name), 'utf8')),
+        ['theirs\n', 'last'],
+      );
+    });
+
+    test("a batch that loses its connection is repeated or stopped on another, and spares someone else's file", async (t) => {
+      const tree = { done: 'one', cut: 'two', theirs: 'six' };
+      for (const step of ['repeat', 'stop'] as const) {
+        const [folder, first] = [prepare('true'), await connect()];
+        await sendBatch(first, folder, { done: 'one' });
+        t.mock.method(first.files, 'writeAndClose', () => (first.client.destroy(), first.files.closed));
+        assert.match((await sendBatch(first, folder, { cut: 'two' })).join(), /lost/);
+        assert.match(readdirSync(folder).toSorted().join(), /^\.\w+\.part,done$/);
+        writeFileSync(join(folder, 'theirs'), 'ten');
+        const failures = await sendBatch(await connect(), folder, tree, { step });
+        assert.deepEqual(failures.map(Boolean), [false, false, step === 'repeat']);
+        const contents = readdirSync(folder).map((name) => readFileSync(join(folder, name), 'utf8'));
+        assert.deepEqual(contents.toSorted(), step === 'repeat' ? ['one', 'ten', 'two'] : ['one', 'ten']);
+      }
+    });
+
+    test('a batch that is aborted leaves the old files, and no partial file', async (t) => {
+      const [folder, session, stop] = [prepare('printf old >f; own f'), await connect(), new AbortController()];
+      t.mock.method(
+        session.files,
+        'writeAndClose',
+        (handle: Buffer) => (stop.abort(), session.files.closeHandle(handle)),
+      );
+      await assert.rejects(sendBatch(session, folder, { f: 'new', g: 'new' }, { isNew: false, signal: stop.signal }));
+      assert.deepEqual([readdirSync(folder), readFileSync(`${folder}/f`, 'utf8')], [['f'], 'old']);
+    });
+
+    test('the round trips of an operation do not grow with each file or folder, and its handles are bounded', async () => {
+      const counter = countRoundTrips();
+      const session = await connect(counter.observe);
+      const { files } = session;
+      const folder = prepare('mkdir many; cd many; seq 3000 | xargs touch; ln -s 1 a; ln -s 2 b; chmod 777 .');
+      const flat = Object.fromEntries(Array.from({ length: 250 }, (_, index) => [`f${index}`, 'x'.repeat(4_096)]));
+      const grown = Object.fromEntries(Object.keys(flat).map((name) => [name, 'y'.repeat(5_000)]));
+      const nested: Record<string, string> = { 'tree/': '' };
+      for (let index = 0; index < 30; index += 1) {
+        const [upper, lower] = [`tree/${index}/`, `tree/${index}/sub/`];
+        Object.assign(nested, { [upper]: '', [lower]: '', [`${upper}empty`]: '', [`${lower}f`]: 'z'.repeat(40_000) });
+      }
+      const upload = async (tree: Record<string, string>, isNew = true): Promise<void> =>
+        assert.equal((await sendBatch(session, folder, tree, { isNew })).join(''), '');
+      const operations: Record<string, readonly [most: number, run: () => Promise<unknown>]> = {
+        'the first file': [5, () => upload({ first: 'x' })],
+        'one file': [4, () => upload({ second: 'x' })],
+        'new files': [6, () => upload(flat)],
+        'replaced files': [24, () => upload(grown, false)],
+        'nested folders': [5, () => upload(nested)],
+        'a small listing': [2, () => files.list(`${folder}/tree`)],
+        'a large listing': [4, async () => assert.equal((await files.list(`${folder}/many`)).entries.length, 3_002)],
+        'an archive': [9, async () => buffer(new Archive(files, await files.list(`${folder}/tree`)).output)],
+        'a nested deletion': [11, () => new DirectoryDeletion(files).run(`${folder}/tree`)],
+        'a large deletion': [11, () => new DirectoryDeletion(files).run(`${folder}/many`)],
+      };
+      for (const [name, [most, run]] of Object.entries(operations)) {
+        const rounds = await counter.measure(run);
+        assert.ok(rounds <= most, `${name}: ${rounds} round trips`);
+      }
+      assert.equal(readFileSync(`${folder}/f249`, 'utf8'), grown['f249']);
+      assert.deepEqual([counter.handles.most, counter.handles.open], [200, 0]);
+    });
+
     test('an archive names the entries that cannot be read, and holds no empty stand-ins for them', async () => {
       const folder = prepare(`echo a >open; echo b >secret; truncate -s 1M large; mkdir closed listed; touch listed/c
         chmod 000 secret large closed; chmod 444 listed`);
-      writeFileSync(inside('zip'), await buffer(new Archive((await connect()).files, folder).output));
+      const { files } = await connect();
+      writeFileSync(inside('zip'), await buffer(new Archive(files, await files.list(folder)).output));
       const unpacked = inside('unpacked');
       execFileSync('python3', ['-m', 'zipfile', '-e', inside('zip'), unpacked]);
       assert.deepEqual(readdirSync(folder.replace(sshd.directory, unpacked)), ['open']);

@@ -3,9 +3,11 @@
  * renamed into place. An existing file is overwritten through its own inode, which alone keeps its owner, hard links,
  * ACLs and extended attributes, since SFTP can neither read nor restore most of these.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { posix } from 'node:path';
+import type { Stats } from 'ssh2';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import { Budget } from './budget.ts';
 import type { UploadState } from './messages.ts';
 import { overwrite, PERMISSIONS } from './overwrite.ts';
 import { ConnectionLostError, CREATE, EXCLUSIVE, unlessMissing, WRITE } from './remote-files.ts';
@@ -27,6 +29,17 @@ interface PartialFile {
   readonly isReplacement: boolean;
 }
 
+/** A file whose data has all arrived. */
+interface WholeFile {
+  readonly content: Buffer;
+  /** Set if an earlier attempt may have left a partial file, or may have succeeded. */
+  readonly isRepeated: boolean;
+  /** Aborts an upload that has not been put in place yet. */
+  readonly signal: AbortSignal;
+}
+
+/** The files that uploads keep open in one session. A process on macOS may have 256. */
+const MAX_HANDLES = 200;
 const PRIVATE = 0o600;
 const MAX_REMEMBERED = 256;
 const NOT_REPLACEABLE =
@@ -39,7 +52,12 @@ export class Uploads {
   readonly #unfinished = new Set<string>();
   /** The last step of the latest uploads by their ID, for a browser that has missed the answer. */
   readonly #finishing = new Map<string, Promise<void>>();
-  #home: string | undefined;
+  /** The whole files that are being stored, by the text that names their partial files. */
+  readonly #storing = new Map<string, Promise<void>>();
+  readonly #handles = new Budget(MAX_HANDLES);
+  /** The disk space that the whole files in progress may still take. */
+  #claimedBytes = 0;
+  #home: Promise<string | undefined> | undefined;
 
   constructor(files: RemoteFiles) {
     this.#files = files;
@@ -77,9 +95,25 @@ export class Uploads {
     return { bytes, isDone: true };
   }
 
+  /** Like `write` for a whole file, in as few round trips as possible. Hundreds of calls may run at once. */
+  store(upload: Upload, file: WholeFile): Promise<void> {
+    const key = identify(upload);
+    const attempt = async (): Promise<void> => {
+      const claim = measureClaim(upload);
+      this.#claimedBytes += claim;
+      await this.#store(upload, file).finally(() => (this.#claimedBytes -= claim));
+    };
+    // An attempt that the browser has given up may still be running, and has the same partial file.
+    const storing = (this.#storing.get(key)?.then(attempt, attempt) ?? attempt()).finally(() => {
+      if (this.#storing.get(key) === storing) this.#storing.delete(key);
+    });
+    this.#storing.set(key, storing);
+    return storing;
+  }
+
   async discard(upload: Upload): Promise<void> {
-    const part = this.#finishing.has(upload.id) ? undefined : await this.#findPart(upload);
-    if (part !== undefined) await this.#remove(part.path);
+    await this.#storing.get(identify(upload))?.catch(() => undefined);
+    if (!this.#finishing.has(upload.id)) await this.#removePart(upload);
   }
 
   /** Removes the partial files of the uploads that were abandoned. Never rejects. */
@@ -87,11 +121,50 @@ export class Uploads {
     await Promise.all([...this.#unfinished].map((path) => this.#remove(path)));
   }
 
+  async #store(upload: Upload, { content, isRepeated, signal }: WholeFile): Promise<void> {
+    if (isRepeated) {
+      const [isStored] = await Promise.all([
+        upload.isNew && this.#hasContent(upload, content),
+        this.#removePart(upload),
+      ]);
+      if (isStored) return;
+    }
+    // `#finish` refuses a new file whose name is taken.
+    const exists = !upload.isNew && (await this.#checkDestination(upload)).exists;
+    const written = await this.#handles.spend(1, async () => {
+      signal.throwIfAborted();
+      const { part, handle } = await this.#createPart(upload, exists);
+      try {
+        // NFS and quotas report failed writes only on close.
+        await this.#files.writeAndClose(handle, content);
+        signal.throwIfAborted();
+        return part;
+      } catch (error) {
+        await this.#remove(part.path);
+        throw error;
+      }
+    });
+    await this.#finish(written, upload, measureClaim(upload), signal);
+  }
+
+  /** Tells an upload that has succeeded unnoticed from a file that someone else has created. */
+  async #hasContent({ path }: Upload, content: Buffer): Promise<boolean> {
+    const entry = await unlessMissing(this.#files.lstat(path));
+    if (entry?.isFile() !== true || entry.size !== content.length) return false;
+    const pieces = await unlessMissing(
+      this.#handles.spend(1, () => Array.fromAsync(this.#files.read(path, 0, content.length))),
+    );
+    return pieces !== undefined && Buffer.concat(pieces).equals(content);
+  }
+
   /** Refuses an upload that cannot succeed, before its data is sent. */
   async #begin(upload: Upload): Promise<{ part: PartialFile; handle: Buffer }> {
-    const [exists] = await Promise.all([this.#checkDestination(upload), this.discard(upload)]);
-    if (exists && (await unlessMissing(this.#files.stat(upload.path))) !== undefined)
-      this.#files.release(await this.#openDestination(upload));
+    const [{ exists, target }] = await Promise.all([this.#checkDestination(upload), this.discard(upload)]);
+    if (target !== undefined) this.#files.release(await this.#openDestination(upload));
+    return this.#createPart(upload, exists);
+  }
+
+  async #createPart(upload: Upload, exists: boolean): Promise<{ part: PartialFile; handle: Buffer }> {
     let refusal: unknown;
     for (const part of (await this.#listParts(upload)).filter(({ isReplacement }) => isReplacement === exists)) {
       try {
@@ -113,12 +186,12 @@ export class Uploads {
   }
 
   /** Lists where the partial file may be. A writable file may lie in a folder that is not writable. */
-  async #listParts({ path, bytes, id }: Upload): Promise<readonly PartialFile[]> {
-    const folder = posix.dirname(path);
-    this.#home ??= await unlessMissing(this.#files.realpath('.'));
-    return [folder, folder, this.#home ?? folder, '/tmp'].map((directory, index) => {
+  async #listParts(upload: Upload): Promise<readonly PartialFile[]> {
+    const folder = posix.dirname(upload.path);
+    const home = await (this.#home ??= unlessMissing(this.#files.realpath('.')));
+    return [folder, folder, home ?? folder, '/tmp'].map((directory, index) => {
       // Each place has its own name, so that whoever sees one cannot plant a file at another.
-      const name = createHash('sha256').update(`${index} ${bytes} ${id} ${path}`).digest('hex').slice(0, 16);
+      const name = hash('sha256', `${index} ${identify(upload)}`).slice(0, 16);
       return { path: posix.join(directory, `.${name}.part`), isReplacement: index > 0 };
     });
   }
@@ -135,19 +208,17 @@ export class Uploads {
     return found.find((part) => part !== undefined);
   }
 
-  /** Returns whether the name is taken, if only by a link to nothing. Rejects if the upload must not replace it. */
-  async #checkDestination({ path, isNew }: Upload): Promise<boolean> {
-    const [entry, target] = await Promise.all([
-      unlessMissing(this.#files.lstat(path)),
-      unlessMissing(this.#files.stat(path)),
-    ]);
+  /** `exists` is set even for a link to nothing, which has no `target`. Rejects if the upload must not replace it. */
+  async #checkDestination({ path, isNew }: Upload): Promise<{ exists: boolean; target: Stats | undefined }> {
+    const entry = await unlessMissing(this.#files.lstat(path));
+    const target = entry?.isSymbolicLink() === true ? await unlessMissing(this.#files.stat(path)) : entry;
     if (target?.isFile() === false) {
       const kind = target.isDirectory() ? 'A folder' : 'A special file';
       throw new HttpStatusError(409, `${kind} has this name. Rename one of the two.`);
     }
     if (entry !== undefined && isNew)
       throw new HttpStatusError(409, 'A file of this name was created in the meantime. Upload again to replace it.');
-    return entry !== undefined;
+    return { exists: entry !== undefined, target };
   }
 
   #openDestination({ path }: Upload): Promise<Buffer> {
@@ -162,21 +233,42 @@ export class Uploads {
     });
   }
 
-  async #finish(part: PartialFile, upload: Upload): Promise<void> {
+  /** @param ownClaim This upload's share of `#claimedBytes`. */
+  async #finish(part: PartialFile, upload: Upload, ownClaim = 0, signal?: AbortSignal): Promise<void> {
+    try {
+      const { exists, target } = await this.#checkDestination(upload);
+      if (!exists && !part.isReplacement) return await this.#files.rename(part.path, upload.path);
+      await this.#checkRoom(part, upload, upload.bytes - (target?.size ?? 0), ownClaim);
+    } catch (error) {
+      await this.#remove(part.path);
+      throw error;
+    }
+    // A server that cannot copy needs a third handle.
+    const cost = this.#files.canCopy ? 2 : 3;
+    const isWritten = await this.#handles.spend(cost, () => this.#replace(part, upload, signal));
+    await this.#remove(part.path);
+    if (!isWritten) throw new HttpStatusError(409, NOT_REPLACEABLE);
+  }
+
+  /** Resolves like `overwrite`. */
+  async #replace(part: PartialFile, upload: Upload, signal?: AbortSignal): Promise<boolean> {
     const files = this.#files;
     let handle: Buffer;
-    let isWritten: boolean;
     try {
-      if (!(await this.#checkDestination(upload)) && !part.isReplacement)
-        return await files.rename(part.path, upload.path);
-      handle = await this.#openWithRoom(part, upload);
+      signal?.throwIfAborted();
+      handle = await this.#openDestination(upload);
     } catch (error) {
       await this.#remove(part.path);
       throw error;
     }
     try {
-      isWritten = await overwrite(files, handle, { destination: upload.path, part: part.path, bytes: upload.bytes });
+      const isWritten = await overwrite(files, handle, {
+        destination: upload.path,
+        part: part.path,
+        bytes: upload.bytes,
+      });
       await files.closeHandle(handle);
+      return isWritten;
     } catch (error) {
       files.release(handle);
       if (!(error instanceof HttpStatusError) || error.status === 503) throw error;
@@ -186,27 +278,36 @@ export class Uploads {
         : `The file has the new content. Its earlier permissions are those of ${posix.basename(part.path)}.old.`;
       throw new HttpStatusError(409, `${error.message} ${state}`);
     }
-    await this.#remove(part.path);
-    if (!isWritten) throw new HttpStatusError(409, NOT_REPLACEABLE);
   }
 
   /** A disk that fills up during the overwrite would leave neither the old content nor the new. */
-  async #openWithRoom(part: PartialFile, upload: Upload): Promise<Buffer> {
+  async #checkRoom(part: PartialFile, upload: Upload, growth: number, ownClaim: number): Promise<void> {
+    if (growth <= 0) return;
     // The partial file belongs to the account that writes.
     const { uid } = await this.#files.stat(part.path);
-    const [old, free] = await Promise.all([
-      unlessMissing(this.#files.stat(upload.path)),
-      this.#files.measureFreeBytes(upload.path, uid === 0),
-    ]);
-    if (upload.bytes - (old?.size ?? 0) > free)
+    const claimedByOthers = this.#claimedBytes - ownClaim;
+    if (growth + claimedByOthers > (await this.#files.measureFreeBytes(upload.path, uid === 0)))
       throw new HttpStatusError(409, 'The disk has no room for the file beside its temporary copy. Free some space.');
-    return this.#openDestination(upload);
+  }
+
+  async #removePart(upload: Upload): Promise<void> {
+    const part = await this.#findPart(upload);
+    if (part !== undefined) await this.#remove(part.path);
   }
 
   async #remove(path: string): Promise<void> {
     this.#unfinished.delete(path);
     await this.#files.unlink(path).catch(() => undefined);
   }
+}
+
+function identify({ bytes, id, path }: Upload): string {
+  return `${bytes} ${id} ${path}`;
+}
+
+/** Returns the most disk space that an upload takes. A replacement needs it for its partial file, and to grow. */
+function measureClaim({ bytes, isNew }: Upload): number {
+  return isNew ? bytes : 2 * bytes;
 }
 
 /** Forgets the oldest entry of a full collection. */
