@@ -43,8 +43,10 @@ export interface SessionRecording {
   readonly id: string;
   /** Resolves to a user-facing message if recording fails, after which the session must be closed. */
   readonly failed: Promise<string>;
-  /** Whether the storage is behind, so that the session must pause until `drained` resolves. */
+  /** Whether the storage is behind, so that the session must pause until `ready` resolves. */
   readonly needsDrain: boolean;
+  /** Resolves when the session may continue, or to the error if recording has failed. */
+  ready(): Promise<Error | undefined>;
   /** Resolves when everything so far is stored, or to the error if recording has failed. */
   drained(): Promise<Error | undefined>;
   output(bytes: Buffer): void;

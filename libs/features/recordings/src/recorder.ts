@@ -12,7 +12,10 @@ import { STATEMENTS_EVENT } from './statement-format.ts';
 export class SegmentsRefusedError extends Error {}
 
 export interface RecorderDeps extends SegmentChainDeps {
+  /** Called with one batch at a time, in order. */
   readonly store: SegmentStore;
+  /** Announces a batch that `store` gets after the one in progress, so that its transfer can start at once. */
+  readonly prepare?: (batch: SegmentBatch) => void;
   /** Called if the recorder discards segments that it could not store. */
   readonly onLost: (detail: string) => void;
   /** Keeps statements on the local disk until they are stored. Without a journal, `committed` waits for the store. */
@@ -24,6 +27,8 @@ const RECORDER_LIMITS = {
   /** How long output is collected before it is sent. */
   flushMs: 500,
   retryMs: 200,
+  /** Size limit for the bodies of one batch. Unless they are encrypted, they fit in one message. */
+  batchBytes: 2 * MAX_BODY_BYTES,
   /** The session pauses when this many bytes are waiting to be stored, or a segment has waited for `pauseMs`. */
   waitingBytes: 1_048_576,
   pauseMs: 10_000,
@@ -50,10 +55,6 @@ const OUTPUT_PIECES = /[^]{1,4096}/gu;
  * costs CPU time here and at the root proxy.
  */
 const STATEMENT_BATCH_CHARACTERS = 4_096;
-/**
- * Size limit for the segment bodies that are stored in one call. Unless they are encrypted, they fit in one message.
- */
-const GROUP_BYTES = 2 * MAX_BODY_BYTES;
 const MICROSECONDS_PER_MS = 1_000;
 const MICROSECONDS = 1e6;
 
@@ -99,14 +100,20 @@ export class Recorder implements SessionRecording {
   #journal: JournalWriter | undefined;
   #through = 0;
   #waitingBytes = 0;
+  /** The number of leading bodies in `#waiting` that are in a batch, and the size of their segments. */
+  readonly #sealed = { bodies: 0, bytes: 0 };
+  /** Resolves when all batches so far are stored. Rejects if the recorder has given up. */
+  #storing = Promise.resolve();
   /** Estimate of how many bytes can be stored in `#shortestStoreMs` plus `backlogMs`. */
   #backlogBytes = 0;
   #shortestStoreMs = Infinity;
+  /** The number of stored segments. */
   #sequence = 0;
   #flushTimer: NodeJS.Timeout | undefined;
-  #isSending = false;
+  #isSealing = false;
   #failure: Error | undefined;
   #isEnded = false;
+  #hasGivenUp = false;
 
   /** The caller must await `drained`, which stores the header, before it starts the session. */
   constructor(deps: RecorderDeps) {
@@ -133,6 +140,14 @@ export class Recorder implements SessionRecording {
     this.#flush();
     // There is nothing to wait for after a failure, which resolves the promises of all waiting bodies.
     if (this.#failure === undefined) await this.#waiting.at(-1)?.stored.promise;
+    return this.#failure;
+  }
+
+  async ready(): Promise<Error | undefined> {
+    while (this.#failure === undefined && this.needsDrain) {
+      if (this.#waiting[0] === this.#open) this.#flush();
+      await this.#waiting[0]?.stored.promise;
+    }
     return this.#failure;
   }
 
@@ -245,47 +260,71 @@ export class Recorder implements SessionRecording {
     this.#appendBatch();
     clearTimeout(this.#flushTimer);
     this.#open = undefined;
-    if (this.#isSending) return;
-    this.#isSending = true;
-    this.#sendAll().catch((error: unknown) => this.#giveUp(error));
+    this.#startSealing();
   }
 
-  async #sendAll(): Promise<void> {
+  #startSealing(): void {
+    if (this.#isSealing) return;
+    this.#isSealing = true;
+    this.#sealAll().catch((error: unknown) => this.#giveUp(error));
+  }
+
+  /** Signs the bodies that are due, and queues them for the store. */
+  async #sealAll(): Promise<void> {
     await Promise.resolve();
-    const { header, journal } = this.#deps;
+    const { header, prepare } = this.#deps;
     for (let bodies = this.#nextBodies(); bodies.length > 0; bodies = this.#nextBodies()) {
+      const firstSequence = this.#chain.position.sequence;
       const segments: Buffer[] = [];
-      let bytes = 0;
       for (const body of bodies) {
         const segment = await this.#chain.append(body.lines, this.#seconds, body.isLast);
         await this.#journal?.addSegment(segment, body.through, body.isLast);
         segments.push(segment);
-        bytes += segment.length;
+        this.#sealed.bytes += segment.length;
+        body.lines = '';
       }
-      const isLast = bodies.some((body) => body.isLast);
-      const sentAt = performance.now();
-      await this.#store({ header, firstSequence: this.#sequence, segments, isLast });
-      this.#measure(bytes, performance.now() - sentAt);
-      this.#journal?.markStored();
-      if (journal !== undefined && !isLast) this.#journal ??= new JournalWriter(journal, header, this.#chain);
-      this.#sequence += segments.length;
-      for (const body of this.#waiting.splice(0, bodies.length)) {
-        this.#waitingBytes -= body.bytes;
-        body.stored.resolve();
-      }
-      if (isLast) this.#finish();
+      const batch = { header, firstSequence, segments, isLast: bodies.some((body) => body.isLast) };
+      if (this.#sealed.bodies > 0) prepare?.(batch);
+      this.#sealed.bodies += bodies.length;
+      this.#storing = this.#storeAfter(this.#storing, batch);
+      this.#storing.catch((error: unknown) => this.#giveUp(error));
     }
-    this.#isSending = false;
+    this.#isSealing = false;
+  }
+
+  async #storeAfter(earlier: Promise<void>, batch: SegmentBatch): Promise<void> {
+    const { header, journal } = this.#deps;
+    const { segments, isLast } = batch;
+    const [queuedAt, queuedBytes] = [performance.now(), this.#sealed.bytes];
+    await earlier;
+    await this.#store(batch);
+    this.#measure(queuedBytes, performance.now() - queuedAt);
+    this.#journal?.markStored();
+    if (journal !== undefined && !isLast) this.#journal ??= new JournalWriter(journal, header, this.#chain);
+    this.#sequence += segments.length;
+    this.#sealed.bodies -= segments.length;
+    for (const { length } of segments) this.#sealed.bytes -= length;
+    for (const body of this.#waiting.splice(0, segments.length)) {
+      this.#waitingBytes -= body.bytes;
+      body.stored.resolve();
+    }
+    if (isLast) this.#finish();
+    else this.#startSealing();
   }
 
   /**
-   * Returns the bodies to store next. Several are stored together, so that they share a round trip and a disk sync.
-   * With a journal, only one is returned, because the journal holds one segment at a time.
+   * Returns the bodies of the next batch. Several are stored together, so that they share a call and a disk sync. With
+   * a journal, only one is returned, because the journal holds one segment at a time.
    */
   #nextBodies(): readonly Body[] {
-    const limit = this.#deps.journal === undefined ? Math.min(GROUP_BYTES, this.#backlogBytes) : 0;
+    const { journal, prepare } = this.#deps;
+    const limit = journal === undefined ? Math.min(this.#limits.batchBytes, this.#backlogBytes) : 0;
+    const closed = this.#waiting.slice(this.#sealed.bodies).filter((body) => body !== this.#open);
     let bytes = 0;
-    return this.#waiting.filter((body, index) => body !== this.#open && ((bytes += body.bytes) < limit || index === 0));
+    const bodies = closed.filter((body, index) => (bytes += body.bytes) < limit || index === 0);
+    // While a batch is being stored, only a full batch follows it. A smaller one can still grow.
+    const canFollow = prepare !== undefined && journal === undefined && bytes > MAX_BODY_BYTES;
+    return this.#sealed.bodies === 0 || canFollow ? bodies : [];
   }
 
   /**
@@ -328,6 +367,9 @@ export class Recorder implements SessionRecording {
   }
 
   #giveUp(cause: unknown): void {
+    // Each queued batch fails with the first.
+    if (this.#hasGivenUp) return;
+    this.#hasGivenUp = true;
     this.#close(cause);
     this.#isEnded = true;
     clearTimeout(this.#flushTimer);

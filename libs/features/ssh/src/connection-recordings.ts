@@ -61,7 +61,7 @@ export class ConnectionRecordings {
   async note(activity: RecordedActivity): Promise<void> {
     const recording = await this.#getShared(DEFAULT_SIZE);
     recording.note(activity);
-    if (recording.needsDrain) await recording.drained();
+    if (recording.needsDrain) await recording.ready();
   }
 
   end(): void {

@@ -111,7 +111,7 @@ export class RecordedSession {
   }
 
   #backlog(): Promise<unknown> | undefined {
-    return this.#use?.recording.needsDrain === true ? this.#use.recording.drained() : undefined;
+    return this.#use?.recording.needsDrain === true ? this.#use.recording.ready() : undefined;
   }
 
   async #start(name: string, text: string): Promise<RequestVerdict> {

@@ -47,6 +47,7 @@ export class AgentRecordings {
       journal,
       recipients: () => policy.latest()?.policy.recordingRecipients ?? [],
       store: (batch) => uplink.store(batch),
+      prepare: (batch) => uplink.prepare(batch),
       onLost: (detail) => onProblem(`recording ${header.id} of ${header.user} is incomplete: ${detail}`),
     });
     void recorder.failed.then(onProblem);

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as settle } from 'node:timers/promises';
+import { StatusError } from '@xylem/grpc';
 import { RecordingUplink } from './uplink.ts';
 
 const header = { id: 'id', user: 'bob', login: 'deploy', address: 'web.berlin:22', startedAtMs: 1 };
@@ -15,6 +16,7 @@ test('an idle recording repeats its last segment, follows a failover, and is sil
       upload: async (_method: unknown, { firstSequence, segments }) => {
         if (down.has(proxy)) throw new Error('unreachable');
         calls.push(`${proxy} ${firstSequence} ${segments.join('')}`);
+        return {};
       },
     },
   }));
@@ -44,6 +46,7 @@ test('a root proxy gets only the segments that it has not acknowledged, unless i
   const upload = async (_method: unknown, { firstSequence, segments }) => {
     if (firstSequence === failingAt) throw new Error('the connection was lost');
     calls.push(`${proxy} ${segments.map((segment) => segment.toString('utf8', 0, 1)).join('')}`);
+    return {};
   };
   // Each call is a new tunnel. Two of these segments fit in a request.
   const uplink = new RecordingUplink(() => [{ proxy, incarnation, channel: { upload } }], 'p1');
@@ -64,3 +67,31 @@ test('a root proxy gets only the segments that it has not acknowledged, unless i
   assert.deepEqual(await store(5), ['p1 01', 'p1 23', 'p1 45']);
   uplink.close();
 });
+
+for (const [name, acceptsPipelining, failure, expected] of [
+  ['are pipelined, except for the last', true, undefined, 'p1:0 p1:1 p1:2+ p1:3+ p1:4'],
+  ['go one at a time to a root proxy that cannot order them', false, undefined, 'p1:0 p1:1 p1:2 p1:3 p1:4'],
+  ['are sent again after an aborted call', true, 10, 'p1:0 p1:1 p1:2+ p1:3+ p1:2 p1:3+ p1:4'],
+  ['follow a failover', true, 14, 'p1:0 p1:1 p1:2+ p1:3+ p2:012 p2:3+ p2:4'],
+] as const) {
+  test(`upcoming batches ${name}`, async () => {
+    const calls: string[] = [];
+    const tunnels = ['p1', 'p2'].map((proxy) => {
+      const upload = async (_method: unknown, { firstSequence, segments, isPipelined }) => {
+        calls.push(`${proxy}:${segments.join('')}${isPipelined ? '+' : ''}`);
+        if (failure !== undefined && isPipelined && firstSequence === 2) throw new StatusError(failure, 'failed');
+        return { acceptsPipelining };
+      };
+      return { proxy, channel: { upload } };
+    });
+    const uplink = new RecordingUplink(() => tunnels, 'p1');
+    const [first, second, ...upcoming] = [0, 1, 2, 3, 4].map((firstSequence) => ({
+      ...{ header, firstSequence, segments: [Buffer.from(`${firstSequence}`)], isLast: firstSequence === 4 },
+    }));
+    await uplink.store(first);
+    await uplink.store(second);
+    for (const batch of upcoming) uplink.prepare(batch);
+    for (const batch of upcoming) await uplink.store(batch);
+    assert.equal(calls.join(' '), expected);
+  });
+}

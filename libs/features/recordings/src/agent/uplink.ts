@@ -4,6 +4,7 @@ import { errorMessage } from '@xylem/base';
 import { BoundedMap } from '@xylem/base/bounded-map';
 import { StatusError } from '@xylem/grpc';
 import { TunnelService } from '@xylem/wire';
+import type { tunnel as wire } from '@xylem/wire';
 import { MAX_BATCH_BYTES, SegmentsRefusedError } from '../index.ts';
 import type { SegmentBatch } from '../index.ts';
 
@@ -24,7 +25,21 @@ const REPEAT_MS = 60_000;
  * UNIMPLEMENTED.
  */
 const REFUSALS: ReadonlySet<number> = new Set([3, 9, 12]);
+/** The gRPC code with which a root proxy returns a pipelined call that it could not put in order. */
+const ABORTED = 10;
 const MAX_REMEMBERED = 16;
+/**
+ * Limit for all recordings together. A batch takes one call, or two if it is encrypted, so some of a tunnel's 100
+ * concurrent calls are left for other work.
+ */
+const MAX_PIPELINED_BATCHES = 24;
+let pipelinedBatches = 0;
+
+/** The calls that were started before their turn. Each resolves to whether the root proxy has stored its batch. */
+interface Pipeline {
+  readonly tunnel: OpenTunnel;
+  readonly calls: Map<SegmentBatch, Promise<boolean>>;
+}
 
 /** Uploads one recording. It keeps using the same root proxy until that root proxy fails. */
 export class RecordingUplink {
@@ -34,6 +49,10 @@ export class RecordingUplink {
   readonly #acknowledged = new BoundedMap<string, number>(MAX_REMEMBERED);
   readonly #retained: Buffer[] = [];
   #retainedBytes = 0;
+  /** The batches that `store` will get next, in order. The recorder's limit on unstored output bounds them. */
+  readonly #upcoming = new Set<SegmentBatch>();
+  /** Set while the current root proxy accepts pipelined calls and none has failed. */
+  #pipeline: Pipeline | undefined;
   #idle: NodeJS.Timeout | undefined;
   #repeating: Promise<void> | undefined;
 
@@ -43,12 +62,20 @@ export class RecordingUplink {
     this.#current = first;
   }
 
+  /** Sends a batch without waiting for the earlier ones, if possible. It counts as stored only through `store`. */
+  prepare(batch: SegmentBatch): void {
+    this.#upcoming.add(batch);
+    this.#fillPipeline();
+  }
+
   /** Tries each root proxy once. Rejects with a SegmentsRefusedError if all of them refuse. */
   async store(batch: SegmentBatch): Promise<void> {
     clearInterval(this.#idle);
+    this.#upcoming.delete(batch);
     // Wait for any repeated segment in flight. If it arrived after the final segment, it would reopen the recording.
     await this.#repeating;
     await this.#storeAnywhere(batch);
+    this.#fillPipeline();
     if (batch.isLast) return;
     const repetition = { ...batch, firstSequence: batch.firstSequence + batch.segments.length, segments: [] };
     this.#idle = setInterval(() => this.#repeat(repetition), REPEAT_MS).unref();
@@ -77,6 +104,7 @@ export class RecordingUplink {
       try {
         return await this.#storeAt(tunnel, batch);
       } catch (error) {
+        this.#pipeline = undefined;
         if (!(error instanceof StatusError) || !REFUSALS.has(error.code)) failure = errorMessage(error);
         else refusals.push(error.detail);
       }
@@ -86,28 +114,79 @@ export class RecordingUplink {
       : new Error(failure);
   }
 
+  #fillPipeline(): void {
+    if (this.#pipeline === undefined) return;
+    const { tunnel, calls } = this.#pipeline;
+    for (const batch of this.#upcoming) {
+      if (calls.has(batch)) continue;
+      // The last batch closes the root proxy's file, which a retry of an earlier batch would open again.
+      if (batch.isLast || pipelinedBatches >= MAX_PIPELINED_BATCHES) return;
+      pipelinedBatches += 1;
+      const call = uploadPipelined(tunnel, batch).finally(() => (pipelinedBatches -= 1));
+      // `#storeAt` handles a failure, unless the pipeline has been abandoned by then.
+      call.catch(() => undefined);
+      calls.set(batch, call);
+    }
+  }
+
   async #storeAt(tunnel: OpenTunnel, batch: SegmentBatch): Promise<void> {
     const { header, segments, isLast } = batch;
-    const key = `${tunnel.proxy} ${tunnel.incarnation}`;
+    const key = keyOf(tunnel);
     const next = batch.firstSequence + segments.length;
-    const left = [...this.#retained, ...segments].slice(-Math.max(1, next - (this.#acknowledged.get(key) ?? 0)));
-    while (left.length > 0) {
-      const firstSequence = next - left.length;
-      let bytes = 0;
-      const count = left.findIndex(({ length }) => (bytes += length) > MAX_BATCH_BYTES);
-      const part = { firstSequence, segments: left.splice(0, count === -1 ? left.length : Math.max(1, count)) };
-      const request = {
-        ...header,
-        ...part,
-        startedAtMs: BigInt(header.startedAtMs),
-        isLast: isLast && left.length === 0,
-      };
-      await tunnel.channel.upload(TunnelService.storeRecording, request, STORE_MS);
-      this.#acknowledged.set(key, next - left.length);
+    if (this.#pipeline !== undefined && keyOf(this.#pipeline.tunnel) !== key) this.#pipeline = undefined;
+    const call = this.#pipeline?.calls.get(batch);
+    this.#pipeline?.calls.delete(batch);
+    if (call !== undefined && (await call)) this.#acknowledged.set(key, next);
+    else {
+      // The calls after an aborted one are aborted too.
+      if (call !== undefined) this.#pipeline = undefined;
+      const left = [...this.#retained, ...segments].slice(-Math.max(1, next - (this.#acknowledged.get(key) ?? 0)));
+      while (left.length > 0) {
+        const part = { header, firstSequence: next - left.length, segments: left.splice(0, countFitting(left)) };
+        const { acceptsPipelining } = await upload(tunnel, { ...part, isLast: isLast && left.length === 0 });
+        this.#acknowledged.set(key, next - left.length);
+        this.#pipeline = acceptsPipelining ? { tunnel, calls: this.#pipeline?.calls ?? new Map() } : undefined;
+      }
     }
     this.#current = tunnel.proxy;
     this.#retained.push(...segments);
     for (const { length } of segments) this.#retainedBytes += length;
     while (this.#retainedBytes > RETAINED_BYTES) this.#retainedBytes -= this.#retained.shift()?.length ?? 0;
+  }
+}
+
+function keyOf({ proxy, incarnation }: OpenTunnel): string {
+  return `${proxy} ${incarnation}`;
+}
+
+/** Returns how many of the leading segments fit in one message. */
+function countFitting(segments: readonly Buffer[]): number {
+  let bytes = 0;
+  const count = segments.findIndex(({ length }) => (bytes += length) > MAX_BATCH_BYTES);
+  return count === -1 ? segments.length : Math.max(1, count);
+}
+
+function upload(
+  { channel }: OpenTunnel,
+  { header, ...part }: SegmentBatch,
+  isPipelined?: true,
+): Promise<wire.StoreRecordingResponse> {
+  const request = { ...header, ...part, startedAtMs: BigInt(header.startedAtMs), isPipelined };
+  return channel.upload(TunnelService.storeRecording, request, STORE_MS);
+}
+
+/** Resolves to false if the root proxy did not get the preceding segments in time. */
+async function uploadPipelined(tunnel: OpenTunnel, batch: SegmentBatch): Promise<boolean> {
+  const calls: Promise<unknown>[] = [];
+  for (const left = [...batch.segments]; left.length > 0;) {
+    const firstSequence = batch.firstSequence + batch.segments.length - left.length;
+    calls.push(upload(tunnel, { ...batch, firstSequence, segments: left.splice(0, countFitting(left)) }, true));
+  }
+  try {
+    await Promise.all(calls);
+    return true;
+  } catch (error) {
+    if (error instanceof StatusError && error.code === ABORTED) return false;
+    throw error;
   }
 }

@@ -22,12 +22,15 @@ export const STORE_RECORDING: Operation<{ readonly recordings: { readonly intake
     handle: async (request, { recordings: { intake }, caller: { leaf, agent } }) => {
       const problem = findProblem(request, leaf);
       if (problem !== undefined) throw new StatusError(status.INVALID_ARGUMENT, problem);
-      const { id, user, login, address, firstSequence, segments, isLast } = request;
+      const { id, user, login, address, firstSequence, segments, isLast, isPipelined = false } = request;
       const header = { id, user, login, address, startedAtMs: Number(request.startedAtMs) };
-      await intake.append(`${leaf}/${agent}`, { header, firstSequence, segments, isLast }).catch((error: unknown) => {
+      const [source, batch] = [`${leaf}/${agent}`, { header, firstSequence, segments, isLast }];
+      const storing = isPipelined ? intake.appendInOrder(source, batch) : intake.append(source, batch).then(() => true);
+      const isStored = await storing.catch((error: unknown) => {
         throw new StatusError(status.FAILED_PRECONDITION, errorMessage(error));
       });
-      return {};
+      if (!isStored) throw new StatusError(status.ABORTED, 'the preceding segments have not arrived; send them first');
+      return { acceptsPipelining: true };
     },
   },
 );

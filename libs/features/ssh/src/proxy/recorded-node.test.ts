@@ -11,9 +11,10 @@ import { promisify } from 'node:util';
 import { requestRecordedSshCertificate } from '@xylem/api';
 import type { Target } from '@xylem/base';
 import { PreambleEndpoint, ResumableEndpoint } from '@xylem/connection';
+import { GrpcChannel } from '@xylem/grpc';
 import { isRecordingTicket } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
-import { SegmentsRefusedError } from '@xylem/recordings';
+import { assembleRecording, listRawBytes, Recorder, SegmentsRefusedError } from '@xylem/recordings';
 import { eventually } from '@xylem/testkit/eventually';
 import type { Client, ClientChannel } from 'ssh2';
 import { RecordingIntake } from '@xylem/recordings/proxy';
@@ -237,6 +238,52 @@ test('A179: a session pauses while its recording is not stored, and closes when 
   stall.reject(new SegmentsRefusedError('disk full'));
   assert.match(await text(channel.stderr), /must be recorded, but recording failed: disk full/);
   assert.ok(bytes < 1.25 * MIB, `the user saw ${bytes} bytes`);
+});
+
+test('a terminal prints 15 MB in a few round trips to the root proxy, and all of it is recorded', async (t) => {
+  await site.setRules(t, RECORDED);
+  const client = await site.logIn(t, WEB);
+  const output = t.mock.method(Recorder.prototype, 'output');
+  const channel = await start(client, "read line; seq -f '%073g' 200000", true);
+  // A round trip ends when the session has paused. Only then do the root proxy's responses reach the agent.
+  const upload: GrpcChannel['upload'] = Reflect.get(GrpcChannel.prototype, 'upload');
+  const held: { readonly answered: Promise<unknown>; readonly release: () => void }[] = [];
+  const link = t.mock.method(GrpcChannel.prototype, 'upload', function (this: GrpcChannel, ...call) {
+    const [answered, { promise, resolve }] = [upload.apply(this, call), Promise.withResolvers<void>()];
+    held.push({ answered: answered.catch(() => undefined), release: resolve });
+    return promise.then(() => answered);
+  });
+  let [shown, roundTrips] = ['', 0];
+  void text(channel).then((all) => (shown = all));
+  channel.write('\n');
+  const recorder = await eventually('output', () => output.mock.calls[0]?.this as Recorder | undefined);
+  output.mock.restore();
+  for (; shown === ''; roundTrips += 1) {
+    await eventually('a pause', () => shown !== '' || (recorder.needsDrain && held.length > 0), { intervalMs: 5 });
+    const calls = held.splice(0);
+    await Promise.all(calls.map(({ answered }) => answered));
+    for (const { release } of calls) release();
+  }
+  link.mock.restore();
+  for (const { release } of held) release();
+  client.end();
+  await recorder.finished;
+
+  const directory = join(site.world.tempDir, 'recordings-p1');
+  const names = readdirSync(directory).filter((name) => name.endsWith('.cast'));
+  const files = names.map((name) => readFileSync(join(directory, name))).filter((file) => file.includes(recorder.id));
+  const trust = { domain: DOMAIN, trust: site.world.credentials.authority.ca };
+  const { events, problems, isFinished } = await assembleRecording(files, {
+    id: recorder.id,
+    identities: [],
+    ...trust,
+  });
+  assert.deepEqual([shown.length, problems, isFinished], [15_000_002, [], true]);
+  const recorded = Buffer.concat([...listRawBytes(events)]).toString();
+  assert.ok(recorded.slice(recorded.indexOf('\n') + 1) === shown, 'the recording differs from the output');
+  // One message at a time would take 170, and 1 MiB at a time takes 15.
+  t.diagnostic(`${roundTrips} round trips`);
+  assert.ok(roundTrips < 60, `${roundTrips} round trips`);
 });
 
 test('a connection whose recording has failed is recorded again once the storage is repaired', async (t) => {

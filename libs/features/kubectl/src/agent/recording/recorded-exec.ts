@@ -120,7 +120,7 @@ export class RecordedExec {
     let head: Buffer | undefined = frame.head;
     for (let offset = 0; head !== undefined || offset < length; head = undefined) {
       const piece = length === 0 ? Buffer.alloc(0) : await input.readUpTo(length - offset);
-      const failure = stream !== undefined && this.#recording.needsDrain && (await this.#recording.drained());
+      const failure = stream !== undefined && this.#recording.needsDrain && (await this.#recording.ready());
       // A failure closes the session through `recording.failed`.
       if (this.#isClosed || failure instanceof Error) throw new InputEndedError();
       if (stream !== undefined && piece.length > 0) {

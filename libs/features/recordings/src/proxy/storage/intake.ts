@@ -25,6 +25,8 @@ interface Part {
   readonly file: Promise<PartFile>;
   readonly idle: NodeJS.Timeout | undefined;
   nextSequence: number;
+  /** Wakes the pipelined batches that wait for `nextSequence` to advance. */
+  readonly followers: Set<() => void>;
 }
 
 /**
@@ -39,13 +41,15 @@ const IDLE_MS = 180_000;
  */
 const MAX_PARTS_OF_A_SOURCE = 1_024;
 const MAX_PARTS = 4_096;
+/** How long a pipelined batch waits for the preceding segments. Must be well below the agent's deadline of 5 s. */
+const ORDER_MS = 2_000;
 const DEFAULT_SIZE: TerminalSize = { columns: 80, rows: 24 };
 const OWN_SOURCE = '';
 /**
  * Retry slowly for this root proxy's own sessions. The first refusal has already closed the session, and each attempt
- * to store the remaining output may create another file.
+ * to store the remaining output may create another file. No message limits a batch, so all waiting output shares a sync.
  */
-const OWN_LIMITS = { retryMs: 60_000 };
+const OWN_LIMITS = { retryMs: 60_000, batchBytes: Infinity };
 
 /** Stores the recordings of this root proxy's own sessions, and the segments that agents send. */
 export class RecordingIntake {
@@ -103,6 +107,7 @@ export class RecordingIntake {
       const fresh = batch.segments.slice(Math.max(0, part.nextSequence - batch.firstSequence));
       part.nextSequence = Math.max(part.nextSequence, batch.firstSequence + batch.segments.length);
       file.append(fresh.join(''));
+      for (const wake of part.followers) wake();
       const failure = await file.drained();
       if (failure !== undefined) throw failure;
       if (batch.isLast) await this.#close(key, part);
@@ -110,6 +115,30 @@ export class RecordingIntake {
       await this.#close(key, part);
       throw new SegmentsRefusedError(errorMessage(error), { cause: error });
     }
+  }
+
+  /**
+   * Like `append`, for a batch that may have overtaken the preceding ones. Resolves to false, and stores nothing, unless
+   * an open file gets those first. After a gap, the file would skip the missing segments as if it had them.
+   */
+  async appendInOrder(source: string, batch: SegmentBatch): Promise<boolean> {
+    const key = `${source} ${batch.header.id}`;
+    const part = this.#parts.get(key);
+    if (part === undefined || (!part.isEncrypted && batch.segments.some(isEncryptedSegment))) return false;
+    const isOpen = (): boolean => this.#parts.get(key) === part;
+    const isDue = (): boolean => part.nextSequence >= batch.firstSequence;
+    if (!isDue()) {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const wake = (): void => void ((isDue() || !isOpen()) && resolve());
+      const timer = setTimeout(resolve, ORDER_MS);
+      part.followers.add(wake);
+      await promise;
+      part.followers.delete(wake);
+      clearTimeout(timer);
+    }
+    if (!isOpen() || !isDue()) return false;
+    await this.append(source, batch);
+    return true;
   }
 
   /** Completes the recordings of this root proxy's own sessions. Must be called before the store is closed. */
@@ -139,13 +168,14 @@ export class RecordingIntake {
       size,
     );
     const idle = site === undefined ? undefined : setTimeout(() => void this.#close(key, part), IDLE_MS).unref();
-    const part: Part = { source, isEncrypted: more.isEncrypted, file, idle, nextSequence: 0 };
+    const part: Part = { source, isEncrypted: more.isEncrypted, file, idle, nextSequence: 0, followers: new Set() };
     return part;
   }
 
   async #close(key: string, part: Part): Promise<void> {
     clearTimeout(part.idle);
     if (this.#parts.get(key) === part) this.#parts.delete(key);
+    for (const wake of part.followers) wake();
     await part.file.then((file) => file.end()).catch(() => undefined);
   }
 }

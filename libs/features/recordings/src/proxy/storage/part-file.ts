@@ -30,7 +30,8 @@ export class PartFile {
   #waiting = '';
   /** Bytes written to the file, always ending at a line boundary. */
   #written = 0;
-  #writing: Promise<void> | undefined;
+  /** The last write that is in progress or queued. Never rejects. */
+  #writing = Promise.resolve();
   /** Set when the file has ended or writing has failed. */
   #endedAt: number | undefined;
   #failure: Error | undefined;
@@ -66,12 +67,12 @@ export class PartFile {
     return this.#failure;
   }
 
-  /** Appends whole event lines unchanged, because they are signed. Await `drained` before appending more. */
+  /** Appends whole event lines unchanged, because they are signed. The caller must bound what is not `drained`. */
   append(lines: string): void {
     if (!this.isRunning) return;
+    if (this.#waiting === '') this.#queueWrite();
     this.#waiting += lines;
     this.#appendedAt = now();
-    this.#startWriting();
   }
 
   /** Resolves when the file is complete. Never rejects. */
@@ -83,30 +84,28 @@ export class PartFile {
     this.#deps.onClosed?.();
   }
 
-  #startWriting(): void {
-    this.#writing ??= this.#write().catch((error: unknown) => {
-      this.#endedAt = now();
-      this.#waiting = '';
-      const detail = errorMessage(error);
-      this.#failure = new Error(detail, { cause: error });
-      this.#fail(`This session must be recorded, but recording failed: ${detail}.`);
-    });
+  #queueWrite(): void {
+    this.#writing = this.#writing
+      .then(() => this.#write())
+      .catch((error: unknown) => {
+        this.#endedAt = now();
+        this.#waiting = '';
+        const detail = errorMessage(error);
+        this.#failure = new Error(detail, { cause: error });
+        this.#fail(`This session must be recorded, but recording failed: ${detail}.`);
+      });
   }
 
   async #write(): Promise<void> {
-    // Batch the lines of one tick into one write.
-    await Promise.resolve();
-    while (this.#waiting !== '') {
-      const lines = Buffer.from(this.#waiting);
-      this.#waiting = '';
-      await this.#deps.reserve(lines.length);
-      const end = this.#written + lines.length;
-      await onDisk(this.#append(lines)).catch((error: unknown) => {
-        this.#deps.onWriteFailed(errorMessage(error), end - this.#written);
-        throw error;
-      });
-    }
-    this.#writing = undefined;
+    if (this.#waiting === '') return;
+    const lines = Buffer.from(this.#waiting);
+    this.#waiting = '';
+    await this.#deps.reserve(lines.length);
+    const end = this.#written + lines.length;
+    await onDisk(this.#append(lines)).catch((error: unknown) => {
+      this.#deps.onWriteFailed(errorMessage(error), end - this.#written);
+      throw error;
+    });
   }
 
   async #append(lines: Buffer): Promise<void> {

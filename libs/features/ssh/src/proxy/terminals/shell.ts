@@ -159,7 +159,7 @@ export class Shell {
     recording?.output(chunk);
     if (recording?.needsDrain === true && !this.#waitingFor.has('disk')) {
       this.#setPaused(true, 'disk');
-      void recording.drained().then(() => this.#setPaused(false, 'disk'));
+      void recording.ready().then(() => this.#setPaused(false, 'disk'));
     }
     if (this.#viewer?.print(chunk) === false) this.#setPaused(true);
   }

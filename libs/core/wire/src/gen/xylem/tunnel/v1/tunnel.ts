@@ -49,10 +49,17 @@ export interface StoreRecordingRequest {
   segments: Buffer[];
   /** True if the last of the segments ends the recording. */
   isLast: boolean;
+  /**
+   * True if the call for the preceding segments may still be in progress. The root proxy then stores these segments
+   * only after those, and fails with ABORTED if those do not arrive soon. Requires `accepts_pipelining`.
+   */
+  isPipelined?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface StoreRecordingResponse {
+  /** True if the root proxy understands `is_pipelined`. */
+  acceptsPipelining: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -826,6 +833,7 @@ function createBaseStoreRecordingRequest(): StoreRecordingRequest {
     firstSequence: 0,
     segments: [],
     isLast: false,
+    isPipelined: undefined,
     _unknownFields: {},
   };
 }
@@ -858,6 +866,9 @@ export const StoreRecordingRequest: MessageFns<StoreRecordingRequest> = {
     }
     if (message.isLast !== false) {
       writer.uint32(64).bool(message.isLast);
+    }
+    if (message.isPipelined !== undefined) {
+      writer.uint32(72).bool(message.isPipelined);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -947,6 +958,14 @@ export const StoreRecordingRequest: MessageFns<StoreRecordingRequest> = {
             message.isLast = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.isPipelined = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -982,16 +1001,20 @@ export const StoreRecordingRequest: MessageFns<StoreRecordingRequest> = {
     message.firstSequence = object.firstSequence ?? 0;
     message.segments = object.segments?.map((e) => e) || [];
     message.isLast = object.isLast ?? false;
+    message.isPipelined = object.isPipelined ?? undefined;
     return message;
   },
 };
 
 function createBaseStoreRecordingResponse(): StoreRecordingResponse {
-  return { _unknownFields: {} };
+  return { acceptsPipelining: false, _unknownFields: {} };
 }
 
 export const StoreRecordingResponse: MessageFns<StoreRecordingResponse> = {
   encode(message: StoreRecordingResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.acceptsPipelining !== false) {
+      writer.uint32(8).bool(message.acceptsPipelining);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -1016,6 +1039,14 @@ export const StoreRecordingResponse: MessageFns<StoreRecordingResponse> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.acceptsPipelining = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1039,8 +1070,9 @@ export const StoreRecordingResponse: MessageFns<StoreRecordingResponse> = {
   create<I extends Exact<DeepPartial<StoreRecordingResponse>, I>>(base?: I): StoreRecordingResponse {
     return StoreRecordingResponse.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<StoreRecordingResponse>, I>>(_: I): StoreRecordingResponse {
+  fromPartial<I extends Exact<DeepPartial<StoreRecordingResponse>, I>>(object: I): StoreRecordingResponse {
     const message = createBaseStoreRecordingResponse();
+    message.acceptsPipelining = object.acceptsPipelining ?? false;
     return message;
   },
 };
