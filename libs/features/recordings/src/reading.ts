@@ -55,14 +55,17 @@ export async function openRecording<File extends RecordingFile>(
   const { id, user, login, address, startedAtMs } = listed;
   const files: Buffer[] = [];
   const unread: string[] = [];
+  const trusting = signerOfId(id) === 'nobody' ? undefined : source.fetchTrust();
+  // A failure is thrown below, once the files are read.
+  trusting?.catch(() => undefined);
   for (const file of listed.files) {
     const content = await source.read(file);
     if (typeof content === 'string') unread.push(content);
     else files.push(content);
   }
   const about = { id, user, login, address, startedAtMs };
-  if (signerOfId(id) === 'nobody') return { ...about, ...readUnsigned(files[0], unread) };
-  const trust = await source.fetchTrust();
+  if (trusting === undefined) return { ...about, ...readUnsigned(files[0], unread) };
+  const trust = await trusting;
   const assembled = await assembleRecording(files, { ...trust, id, identities, listed });
   const { header, signedBy, events, encryptedSegments } = assembled;
   const verdict = judgeRecording(assembled, {
