@@ -38,12 +38,18 @@ export function WatchScreen() {
     };
     // Chain the messages to keep their order while the terminal code is still loading.
     let handled = Promise.resolve();
+    let written: Promise<void> | undefined;
     socket.onopen = () => say({ kind: 'start', login: '', columns: 80, rows: 24 });
     socket.onmessage = ({ data }: MessageEvent<ArrayBuffer | string>) => {
       handled = handled.then(async () => {
-        if (typeof data === 'string') return handleMessage(JSON.parse(data) as TerminalServerMessage);
-        await screen?.write(new Uint8Array(data));
-        if (socket.readyState === WebSocket.OPEN) drawn(data.byteLength);
+        if (typeof data === 'string') {
+          await written;
+          return handleMessage(JSON.parse(data) as TerminalServerMessage);
+        }
+        // Output does not wait for earlier output, because xterm.js starts each lone write with a timer.
+        written = screen?.write(new Uint8Array(data)).then(() => {
+          if (socket.readyState === WebSocket.OPEN) drawn(data.byteLength);
+        });
       });
     };
     socket.onclose = () => (note.value ||= 'The connection was lost. Open the link again.');

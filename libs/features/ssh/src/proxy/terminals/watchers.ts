@@ -45,7 +45,10 @@ export class Watchers {
       this.#deps.onChange();
     };
     const ignore = (): void => undefined;
-    const caughtUp = (): void => this.#draw(viewer);
+    // Redraw only after skipped output. A redraw is itself large enough to end with `caughtUp`.
+    const caughtUp = (): void => {
+      if (this.#viewers.get(viewer)?.isBehind === true) this.#draw(viewer);
+    };
     viewer.listener = { typed: ignore, resized: ignore, shared: ignore, closed: ignore, caughtUp, gone };
     this.#draw(viewer);
     this.#deps.onChange();
