@@ -14,6 +14,9 @@ import { addClientCommand } from '@xylem/client/options/common';
 import { readSelection, withSelectionOptions } from '@xylem/client/options/selection';
 import type { SelectionFlags } from '@xylem/client/options/selection';
 import { terminationSignals } from '@xylem/client/terminal/signals';
+import { sshLogin } from '../openssh/certificates.ts';
+import { normalizeTarget } from '../openssh/node-files.ts';
+import type { SshSetup } from '../openssh/options.ts';
 import { withoutGeneratedConfig } from '../openssh/program.ts';
 import { forEachConcurrently, runExecJob } from './parallel-exec.ts';
 import type { ExecJob } from './parallel-exec.ts';
@@ -93,6 +96,30 @@ function selectHosts(
   throw new CommandError(STATUS.noHost, `no node${labels}${site} is available to you on port ${port}; see: xylem ls`);
 }
 
+/**
+ * Returns a function that prepares the ssh command for a host. It then requests the certificate of the host that is
+ * `parallel` places later, so that this request overlaps with the command.
+ */
+function createSshPreparer(
+  setup: SshSetup,
+  hosts: readonly string[],
+  { port, user, parallel }: { readonly port: number; readonly user: string | undefined; readonly parallel: number },
+): (host: string, note: (text: string) => void) => ReturnType<typeof prepareUnattendedSsh> {
+  const requests = new Map<string, Promise<unknown>>();
+  return async (host, note) => {
+    // An answer is now in the certificate cache, which renews it if necessary. A refusal is this host's error.
+    await requests.getOrInsert(host, Promise.resolve());
+    const command = await prepareUnattendedSsh(setup, { host, port, user }, note);
+    const later = hosts[hosts.indexOf(host) + parallel];
+    if (later !== undefined && !requests.has(later)) {
+      const request = sshLogin(setup.config, normalizeTarget(`${later}:${port}`), () => undefined, user);
+      request.catch(() => undefined);
+      requests.set(later, request);
+    }
+    return command;
+  };
+}
+
 async function runExec(words: readonly string[], command: Command, terminal: Terminal): Promise<number> {
   const flags = command.opts<ExecFlags>();
   checkScope(flags);
@@ -123,11 +150,13 @@ async function runExec(words: readonly string[], command: Command, terminal: Ter
       cancel.abort();
     });
   }
+  const online = names.filter((host) => hosts.get(host)?.offline !== true);
+  const prepareSsh = createSshPreparer(setup, online, { port, user: flags.login, parallel });
   await forEachConcurrently([...hosts], parallel, async ([host, { offline }]) => {
     report.start(host);
     const note = (text: string): void => report.output(host, 'stderr', text);
     const job: ExecJob = {
-      prepare: async () => [...(await prepareUnattendedSsh(setup, { host, port, user: flags.login }, note)), ...words],
+      prepare: async () => [...(await prepareSsh(host, note)), ...words],
       env: withoutGeneratedConfig(),
       onOutput: (stream, text) => report.output(host, stream, text),
     };
