@@ -43,6 +43,7 @@ export interface ProxyChanges {
   readonly auditFile?: string;
   readonly balancers?: ProxyConfig['balancers'];
   readonly downloadsDir?: string;
+  readonly recordingBytes?: number;
   readonly drain?: ProxyConfig['drain'];
   readonly http?: ProxyConfig['http'];
   readonly limits?: ProxyConfig['limits'];
@@ -203,7 +204,7 @@ export class World {
       peer: { listen: `127.0.0.1:${changes.ports?.peer ?? 0}` },
       web: {},
       downloads: changes.downloadsDir === undefined ? {} : { dir: changes.downloadsDir },
-      recordings: { dir: join(this.tempDir, `recordings-${id}`), maxBytes: 10_000_000 },
+      recordings: { dir: join(this.tempDir, `recordings-${id}`), maxBytes: changes.recordingBytes ?? 10_000_000 },
       limits: changes.limits ?? { perUser: PLENTY, perLeaf: PLENTY },
       drain: changes.drain ?? { spreadMs: 50, deadlineMs: 5_000 },
     };

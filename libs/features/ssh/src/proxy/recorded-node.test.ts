@@ -265,6 +265,7 @@ test('a terminal prints 15 MB in a few round trips to the root proxy, and all of
     for (const { release } of calls) release();
   }
   link.mock.restore();
+  assert.equal(shown.length, 15_000_002);
   for (const { release } of held) release();
   client.end();
   await recorder.finished;
@@ -278,7 +279,7 @@ test('a terminal prints 15 MB in a few round trips to the root proxy, and all of
     identities: [],
     ...trust,
   });
-  assert.deepEqual([shown.length, problems, isFinished], [15_000_002, [], true]);
+  assert.deepEqual([problems, isFinished], [[], true]);
   const recorded = Buffer.concat([...listRawBytes(events)]).toString();
   assert.ok(recorded.slice(recorded.indexOf('\n') + 1) === shown, 'the recording differs from the output');
   // One message at a time would take 170, and 1 MiB at a time takes 15.

@@ -64,7 +64,7 @@ export class RecordedSite {
 
   static async start(): Promise<RecordedSite> {
     const [world, sshd] = await Promise.all([World.create(), startSshd()]);
-    const site = new RecordedSite(world, await world.proxy('p1'), sshd);
+    const site = new RecordedSite(world, await world.proxy('p1', { recordingBytes: 1e9 }), sshd);
     const { credentials, tempDir } = world;
     const dir = credentials.identityDirectory({ kind: 'agent', leaf: 'berlin', agent: 'a1' }, tempDir);
     await world.echoNode('probe');
