@@ -168,10 +168,10 @@ function countFitting(segments: readonly Buffer[]): number {
 
 function upload(
   { channel }: OpenTunnel,
-  { header, ...part }: SegmentBatch,
+  { header, segments, ...part }: SegmentBatch,
   isPipelined?: true,
 ): Promise<wire.StoreRecordingResponse> {
-  const request = { ...header, ...part, startedAtMs: BigInt(header.startedAtMs), isPipelined };
+  const request = { ...header, ...part, segments: [...segments], startedAtMs: BigInt(header.startedAtMs), isPipelined };
   return channel.upload(TunnelService.storeRecording, request, STORE_MS);
 }
 

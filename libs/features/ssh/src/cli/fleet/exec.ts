@@ -150,7 +150,7 @@ async function runExec(words: readonly string[], command: Command, terminal: Ter
       cancel.abort();
     });
   }
-  const online = names.filter((host) => hosts.get(host)?.offline !== true);
+  const online = names.filter((host) => hosts.get(host)?.offline === undefined);
   const prepareSsh = createSshPreparer(setup, online, { port, user: flags.login, parallel });
   await forEachConcurrently([...hosts], parallel, async ([host, { offline }]) => {
     report.start(host);
