@@ -61,7 +61,13 @@ export { waitForSocketDelivery } from '@xylem/net/node-internals';
 export { ControlLane } from './sealed/control-lane.ts';
 export type { SealedControlMessage } from './sealed/control-lane.ts';
 export { CiphertextRelay } from './sealed/relay.ts';
-export { InvalidSiteProofError, WrongSealedPeerError, acceptSealedLane, openSealedLane } from './sealed/sealed-tls.ts';
+export {
+  InvalidSiteProofError,
+  SessionDeclinedError,
+  WrongSealedPeerError,
+  acceptSealedLane,
+  openSealedLane,
+} from './sealed/sealed-tls.ts';
 export { TICKET_TTL_MS, createTicket, findTicket, isTicket } from './sealed/ticket.ts';
 export { SessionPeer, UNKNOWN_PEER } from './session-peer.ts';
 export type { PeerRefusal, StreamPeer } from './session-peer.ts';

@@ -9,6 +9,7 @@ import {
   MEMORY_COST,
   parseResumeResponse,
   ResumableEndpoint,
+  SessionDeclinedError,
   STANDBY_CONNECTION,
   WrongSealedPeerError,
 } from '@xylem/connection';
@@ -120,7 +121,9 @@ export class DialRequests {
     }
     const opening = this.#lanes.sealed.open(grant.lane, entry, dial.target, granted, performance.now() - startedAt);
     const lane = await opening.catch((error: unknown) => {
-      if (error instanceof InvalidSiteProofError && !isRetry) return undefined;
+      // An agent's renewal causes both. The route is sound, so the retry must not depend on the time left for lost routes.
+      const isRenewed = error instanceof InvalidSiteProofError || error instanceof SessionDeclinedError;
+      if (isRenewed && !isRetry) return undefined;
       if (error instanceof SealedLaneLostError) throw resetToError(error.reason, error.message);
       if (error instanceof WrongSealedPeerError)
         throw new CommandError(

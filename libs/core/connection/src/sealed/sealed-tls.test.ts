@@ -11,7 +11,7 @@ import { createSiteProof, parseSshKey } from '@xylem/pki/signers';
 import { VerifiedCertificateCache } from '@xylem/pki/statements';
 import { Lane } from '../lane.ts';
 import { LANE_PROTOCOL, TlsServer } from '../mutual-tls.ts';
-import { InvalidSiteProofError, WrongSealedPeerError, openSealedLane } from './sealed-tls.ts';
+import { InvalidSiteProofError, SessionDeclinedError, WrongSealedPeerError, openSealedLane } from './sealed-tls.ts';
 import { createTicket } from './ticket.ts';
 
 const domain = 'xylem.test';
@@ -84,7 +84,7 @@ test('only a session that began with ML-KEM continues without it', async (t) => 
   const { agent, dial, first } = await createPair(t);
   assert.deepEqual(first, ['full X25519MLKEM768', 'resumed X25519', 'resumed X25519']);
   agent.change({});
-  await assert.rejects(dial(), /declined to resume/);
+  await assert.rejects(dial(), SessionDeclinedError);
   assert.deepEqual([await dial(), await dial(), await dial()], first);
   t.mock.timers.tick(10_000);
   assert.equal(await dial(), 'resumed X25519MLKEM768');
@@ -126,6 +126,6 @@ test('a session ends when the client stops trusting the CA', async (t) => {
 test('a session ends when the agent stops trusting the CA', async (t) => {
   const { agent, dial } = await createPair(t);
   agent.change({ ca: otherCa });
-  await assert.rejects(dial(), /declined to resume/);
+  await assert.rejects(dial(), SessionDeclinedError);
   assert.equal(await dial(), 'refused');
 });

@@ -56,6 +56,12 @@ export class WrongSealedPeerError extends Error {}
 /** The proof is not for the agent's certificate. An honest agent causes this if it renews just after the grant. */
 export class InvalidSiteProofError extends WrongSealedPeerError {}
 
+/**
+ * The agent declined a short handshake, as it does once it has renewed its certificate or restarted. The ticket is
+ * spent, so the caller must ask for another. The next handshake is a full one.
+ */
+export class SessionDeclinedError extends Error {}
+
 /** Opens the client's end of a sealed lane. After any error but a WrongSealedPeerError, a new ticket may succeed. */
 export async function openSealedLane(options: SealedClientOptions): Promise<SealedLane> {
   const { serverName, ticket, certificates, leaf, siteProof } = options;
@@ -104,7 +110,7 @@ export async function openSealedLane(options: SealedClientOptions): Promise<Seal
     socket.destroy();
     throw wrongPeer(verified);
   }
-  if (!offer.settle(socket)) throw new Error('the agent declined to resume the TLS session');
+  if (!offer.settle(socket)) throw new SessionDeclinedError('the agent declined to resume the TLS session');
   const proof = siteProof === undefined ? undefined : readSiteProof(siteProof, leaf, certificate ?? Buffer.alloc(0));
   if (typeof proof === 'string') {
     socket.destroy();
