@@ -31,6 +31,7 @@ import { addNodesCommand } from '../commands/nodes/nodes.ts';
 import { addNotificationsCommand } from '../commands/notifications/notifications.ts';
 import { addPasskeyCommands } from '../commands/passkeys/passkeys.ts';
 import { addPasswdCommand } from '../commands/passwd/passwd.ts';
+import { addPingCommand } from '../commands/ping/ping.ts';
 import { addPolicyCommand } from '../commands/policy/policy.ts';
 import { addProfilesCommand } from '../commands/profiles/profiles.ts';
 import { addProxyCommand } from '../commands/proxy/proxy.ts';
@@ -82,7 +83,7 @@ const GROUPS = new Map([
     ],
   ],
   ['Access:', ['up', 'down', 'ls', 'forward', 'proxy', 'connect', 'apps', 'share', 'publish', 'delegate', 'access']],
-  ['Monitoring and troubleshooting:', ['doctor', 'status', 'ready', 'top', 'kill']],
+  ['Monitoring and troubleshooting:', ['doctor', 'ping', 'status', 'ready', 'top', 'kill']],
   [
     'Administration (log in as an administrator, or run on the server):',
     [
@@ -142,6 +143,7 @@ const COMMANDS: readonly AddCommand[] = [
   addNotificationsCommand,
   addPasskeyCommands,
   addPasswdCommand,
+  addPingCommand,
   addPolicyCommand,
   addProfilesCommand,
   addProxyCommand,

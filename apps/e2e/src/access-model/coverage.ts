@@ -27,6 +27,7 @@ export const ACCESS_PATHS: Readonly<Record<AccessPath, readonly [Path, ...Path[]
     'proxy-socks',
     'proxy-http',
     'connect',
+    'ping',
     'up-name',
     'up-forward',
     'resident-ssh',

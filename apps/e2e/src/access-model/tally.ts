@@ -38,7 +38,7 @@ export class Tally {
     const paths = [...Object.values(ACCESS_PATHS).flat(), ...keysOf(PATHS)].flatMap((path) => {
       // The first of these is never allowed, and the second continues a terminal's connection.
       if (path === 'ssh-other-port') return [`${path} refused`];
-      const fates = path === 'terminal-reattach' ? [] : ['open', 'closed'];
+      const fates = path === 'terminal-reattach' || path === 'ping' ? [] : ['open', 'closed'];
       return ['allowed', 'refused', ...fates].map((outcome) => `${path} ${outcome}`);
     });
     const steps = [

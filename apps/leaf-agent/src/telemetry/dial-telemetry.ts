@@ -123,6 +123,7 @@ export class DialTelemetry {
           ...(delegation && { delegate: delegation.name }),
           ...(isSealed && { sealed: true }),
           ...(request.grantOnly === true && { grantOnly: true }),
+          ...(grant?.isProbe === true && { probe: true }),
           ...(isStandbyRequest(request.resume) && { standby: true }),
           ...describeGrant(grant),
         });

@@ -9,7 +9,7 @@ import type { GrantIssuer, IssuedGrant } from '@xylem/agent/grants/issuer';
 import type { OpenGrants } from '@xylem/agent/grants/open-grants';
 import { grantToWire, hideHostNodes } from '@xylem/agent/grants/wire';
 import type { NetworkGate } from '@xylem/agent/networks/gate';
-import { nodeDialFailure } from '@xylem/agent/nodes/connect';
+import { nodeDialFailure, timeNodeHandshake } from '@xylem/agent/nodes/connect';
 import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
 import { GrantOnlyEndpoint, NodeEndpoint } from '@xylem/agent/nodes/endpoints';
 import type { NodeList } from '@xylem/agent/nodes/list';
@@ -85,7 +85,7 @@ interface Granted {
 /** A successful dial: a new connection to the node, a resumed connection, or a granted sealed lane. */
 type DialSuccess =
   | (Granted & { readonly kind: 'sealed' })
-  | (Granted & OpenedNode & { readonly id: string })
+  | (Granted & OpenedNode & { readonly id: string; readonly isProbe?: true; readonly nodeMs?: number })
   | {
       readonly kind: 'resumed';
       readonly side: ResumableEndpoint;
@@ -347,6 +347,7 @@ export class TunnelDialHandler {
       resume === undefined ? admitDial(shares, principal, this.#proxy, overLimit) : shares.take(principal, this.#proxy);
     if ('kind' in share) return share;
     const withoutNode = { kind: 'connected', endsInAgent: false, issued, protocol, share } as const;
+    const route = { ...request, address: issued.host.address, client: open.publishedClient, resolve };
     switch (purpose.kind) {
       case 'sealed-lane':
         return { kind: 'sealed', issued, protocol, share };
@@ -357,10 +358,18 @@ export class TunnelDialHandler {
       }
       case 'grant-only':
         return { ...withoutNode, side: new GrantOnlyEndpoint(), id };
+      case 'probe': {
+        // UDP has no handshake, and MySQL blocks a host that abandons many, which would lock every user out.
+        const isSkipped = isUdp(target.port) || target.databaseProtocol === 'mysql';
+        const timed = isSkipped ? undefined : await timeNodeHandshake({ ...route, signal });
+        if (timed?.kind !== 'failed')
+          return { ...withoutNode, ...timed, side: new GrantOnlyEndpoint(), id, isProbe: true };
+        share.release();
+        return timed;
+      }
       case 'connect': {
-        const route = { address: issued.host.address, client: open.publishedClient, resolve };
         const opened = await this.#whileListed(node, target.port, signal, (attempt) =>
-          protocol.open({ ...request, ...route, signal: attempt, id, issued }),
+          protocol.open({ ...route, signal: attempt, id, issued }),
         );
         if (opened.kind === 'failed') share.release();
         return opened.kind === 'failed' ? opened : { ...opened, id, issued, protocol, share };
@@ -400,12 +409,17 @@ export class TunnelDialHandler {
     connected: Extract<DialSuccess, { kind: 'connected' }>,
     observer: DialObserver,
   ): void {
-    const { side: node, id, issued, endsInAgent, recording, share } = connected;
-    const grant = { ...grantToWire(issued), ...(recording !== undefined && { recording }) };
+    const { side: node, id, issued, endsInAgent, recording, share, isProbe, nodeMs } = connected;
+    const grant = {
+      ...grantToWire(issued),
+      ...(recording !== undefined && { recording }),
+      ...(isProbe && { isProbe }),
+    };
     // Send the outcome before any bookkeeping, because the user is waiting for it.
     this.#answer(lane, 'connected', {
       grant: hideHostNodes(grant, issued),
       earlyDataToken: this.#earlyDataToken(connected),
+      nodeMs,
     });
     observer.outcome('connected', '', grant);
     const { resumable, grants, connections } = this.#deps;

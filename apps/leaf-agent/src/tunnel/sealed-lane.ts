@@ -127,6 +127,7 @@ export class AgentSealedLane {
     if (accepted === undefined) return this.#control.reset('tunnel-lost', 'the handshake of the sealed lane failed');
     const { lane, peer } = accepted;
     this.#lane = lane;
+    lane.heartbeatFields = () => ({ servesProbes: true });
     let ticks = 0;
     const timer = setInterval(() => {
       this.#reportProgress(lane);
@@ -176,7 +177,11 @@ export class AgentSealedLane {
    * Builds the dial request. The user's identity comes from the TLS session. Fields that only root proxies may set are
    * not copied from the client's message.
    */
-  #bind({ timeoutMs, resume, userRequest, ...open }: carry.Open, peer: StreamPeer, connection: string): carry.Open {
+  #bind(
+    { timeoutMs, resume, probe, userRequest, ...open }: carry.Open,
+    peer: StreamPeer,
+    connection: string,
+  ): carry.Open {
     const { target, claim } = this.#grant;
     const certificates = [Buffer.from(peer.certificate ?? [])];
     const traceparent = this.#isFirstDial ? this.#grant.traceparent : open.traceparent;
@@ -187,6 +192,7 @@ export class AgentSealedLane {
       user: '',
       timeoutMs,
       resume,
+      probe,
       traceparent,
       claim: { ...claim, connection },
       userRequest: { ...userRequest, who: { $case: 'certificate', value: { certificates } } },

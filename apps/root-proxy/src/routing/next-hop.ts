@@ -1,5 +1,5 @@
 import { outcomeFromWire } from '@xylem/connection';
-import type { Lane } from '@xylem/connection';
+import type { Lane, LaneMessage } from '@xylem/connection';
 import { toPrintableAscii } from '@xylem/base';
 import { readDenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
@@ -7,6 +7,7 @@ import { now } from '@xylem/proxy/clock';
 import type { DialAccessRequest } from '@xylem/proxy/auth/authorizer';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import { EarlyDataRecipients } from './early-data.ts';
+import { joinLegs, measureLegs } from './legs.ts';
 import type { LaneRoute } from './select-route.ts';
 import type { SealedRoutes } from './sealed-routes.ts';
 import type { RouterDialRequest } from '@xylem/proxy/routing/types';
@@ -71,6 +72,9 @@ export class NextHopDialler {
       return undefined;
     }
     pending.lane = lane;
+    const { probe } = request;
+    const legs = probe === true ? await measureLegs(this.#deps, route, lane, (giveUpAt - now()) / 2) : undefined;
+    if (pending.isOver) return undefined;
     const timeoutMs = Math.max(1, Math.floor(giveUpAt - now()));
     const { user, leaf, node, port, isRecorded: recorded, resume, traceparent, publishedClient, grantOnly } = request;
     if (request.seal !== undefined && route.kind === 'tunnel') pending.ticket = this.#tickets.reserve();
@@ -92,13 +96,25 @@ export class NextHopDialler {
         publishedClient,
         seal,
         grantOnly,
+        probe,
       },
     });
     pending.isInDoubt = true;
     pending.stopEarlyData = request.earlyData?.start(lane, this.#recipients.find(route, request));
     const answer = await lane.next(timeoutMs + ANSWER_MARGIN_MS);
     stopEarlyData(pending);
-    if (pending.isOver) return undefined;
+    return pending.isOver ? undefined : this.#readAnswer(pending, route, lane, answer, legs);
+  }
+
+  #readAnswer(
+    pending: PendingDial,
+    route: LaneRoute,
+    lane: Lane,
+    answer: LaneMessage | undefined,
+    legs: readonly carry.Leg[] | undefined,
+  ): AttemptResult {
+    const { request } = pending;
+    const { leaf, seal } = request;
     const response = answer?.$case === 'outcome' ? answer.value : undefined;
     pending.isInDoubt = route.kind === 'tunnel' ? answer === undefined : response?.earlyDataUnused !== true;
     if (request.earlyData !== undefined) this.#recipients.update(route, request, response);
@@ -109,6 +125,7 @@ export class NextHopDialler {
       return { outcome: 'tunnel-lost', detail: `the connection to ${other} was lost before it responded` };
     }
     pending.response = response;
+    pending.legs = legs && joinLegs(legs, route, response);
     if (route.kind === 'tunnel') route.tunnel.hasRoom = response.hasRoom === true;
     if (outcome === 'connected' && seal !== undefined && response.sealed !== true) {
       const detail = `the agent of site ${leaf} offers no end-to-end encryption; ask an administrator to upgrade it`;

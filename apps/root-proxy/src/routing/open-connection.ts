@@ -57,7 +57,7 @@ interface ConnectedDial {
   readonly sealed: Pick<GrantedSealedDial, 'span' | 'startedAt' | 'via' | 'ticket'> | undefined;
 }
 
-export type RoutedDialResult = Readonly<Pick<carry.Outcome, 'earlyDataToken' | 'siteProof'>> &
+export type RoutedDialResult = Readonly<Pick<carry.Outcome, 'earlyDataToken' | 'siteProof' | 'legs'>> &
   (
     | { readonly outcome: 'connected'; readonly via: readonly string[]; readonly connection: OpenConnection }
     | {

@@ -51,6 +51,8 @@ export interface PendingDial {
   isInDoubt?: boolean;
   /** The ticket that was sent to an agent with the request for a sealed lane. */
   ticket?: string | undefined;
+  /** For a probe, the measured legs of the route that answered last. */
+  legs?: carry.Legs | undefined;
   /** Set while early data may follow the request. */
   stopEarlyData?: (() => void) | undefined;
 }

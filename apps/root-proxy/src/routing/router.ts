@@ -522,7 +522,7 @@ export class DialRouter implements ConnectionOwner {
       );
       this.#open.set(id, connection);
       pending.share.allowEviction((cause) => connection.cut('overloaded', cause));
-      answer({ outcome, via, connection, earlyDataToken, siteProof });
+      answer({ outcome, via, connection, earlyDataToken, siteProof, legs: pending.legs });
       if (sealed !== undefined) return;
       // Log after responding, to keep logging off the latency path.
       setImmediate(() =>

@@ -295,17 +295,17 @@ export async function serveDial(
     answer(requester, caller.refused, caller.detail);
     return false;
   }
-  const { target, timeoutMs, traceparent, resume } = open;
+  const { target, timeoutMs, traceparent, resume, probe } = open;
   const seal = requester instanceof Lane ? open.seal : undefined;
   const hasEarlyData = caller.path === 'peer' || caller.userRequest.wantsHostKey === true;
   const earlyData = requester instanceof Lane && hasEarlyData ? forwardEarlyData(requester) : undefined;
-  const dial = dials.dial({ ...target, timeoutMs, ...caller, resume, traceparent, seal, earlyData });
+  const dial = dials.dial({ ...target, timeoutMs, ...caller, resume, traceparent, seal, probe, earlyData });
   const result = await answerWhileOpen(requester, dial);
   if (result === undefined) {
     dial.abandon();
     return false;
   }
-  const route = { via: [...result.via], earlyDataToken: result.earlyDataToken };
+  const route = { via: [...result.via], earlyDataToken: result.earlyDataToken, legs: result.legs };
   if (result.outcome !== 'connected') {
     const earlyDataUnused = caller.path === 'peer' ? result.isInDoubt !== true : undefined;
     answer(requester, result.outcome, result.detail, { ...route, earlyDataUnused, denialReason: result.reason });

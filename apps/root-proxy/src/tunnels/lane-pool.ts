@@ -163,6 +163,11 @@ export class AgentLanePool {
     this.#put(`${leaf}/${agent}`, lane);
   }
 
+  /** Returns the root proxy that relays a lane, if one does. */
+  findRelay(lane: Lane): string | undefined {
+    return this.#relays.get(lane);
+  }
+
   /** Describes the agents that have a tunnel, but could not open their latest lane. */
   listFailures(): readonly string[] {
     const details: string[] = [];

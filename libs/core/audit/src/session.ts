@@ -127,8 +127,8 @@ export function foldSessions(
 }
 
 function isSession(line: AuditLine): boolean {
-  const { standby, grantOnly } = line.details;
-  return standby !== true && (grantOnly !== true || TERMINAL_PATHS.has(readField(line, 'path')));
+  const { standby, probe, grantOnly } = line.details;
+  return standby !== true && probe !== true && (grantOnly !== true || TERMINAL_PATHS.has(readField(line, 'path')));
 }
 
 function describeSession(

@@ -5,6 +5,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { carry } from '@xylem/wire';
 import { Connection } from './connection.ts';
 import { IdleLanePool } from './idle-lanes.ts';
@@ -160,4 +161,20 @@ test('a resumed connection repeats `retire` on its new lane', async () => {
   await setImmediate();
   assert.equal(received, 1);
   agent.abort('cancelled', '');
+});
+
+test('a round trip is not measured by the answer to an earlier ping', async () => {
+  const [near, far] = duplexPair();
+  const [lane, peer] = [new Lane(near), new Lane(far)];
+  let pongs = 0;
+  lane.onHeartbeat = () => (pongs += 1);
+  lane.ping();
+  assert.equal(typeof (await lane.measureRoundTrip(WAIT_MS)), 'number');
+  assert.equal(pongs, 3);
+  peer.pause();
+  assert.equal(await lane.measureRoundTrip(1), undefined);
+  const measuring = lane.measureRoundTrip(WAIT_MS);
+  lane.close();
+  assert.equal(await measuring, undefined);
+  peer.close();
 });

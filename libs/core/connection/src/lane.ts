@@ -156,6 +156,9 @@ export class Lane implements DialTransport {
   #hasReceived = false;
   #silentIntervals = 0;
   #peerSendsHeartbeats = false;
+  #unansweredPings = 0;
+  /** Called when every ping has been answered, or the lane has closed. */
+  #onPingsAnswered: (() => void) | undefined;
 
   /** @param stream A connected stream that has completed its handshake and has not been read from. */
   constructor(stream: Duplex) {
@@ -219,7 +222,32 @@ export class Lane implements DialTransport {
 
   /** Sends a heartbeat that the peer answers as soon as it reads it. A peer does not read while it serves an `open`. */
   ping(): void {
+    this.#unansweredPings += 1;
     this.send({ $case: 'alive', value: { ping: true } });
+  }
+
+  /**
+   * Measures the round trip of a lane between connections, or resolves with undefined if the peer does not answer in
+   * time. Only the second of two pings counts, because the first may wait for the peer to finish its handshake.
+   */
+  async measureRoundTrip(timeoutMs: number): Promise<number | undefined> {
+    if (this.#held && this.#message === undefined) this.#readNext();
+    const late = setTimeout(() => this.#onPingsAnswered?.(), timeoutMs);
+    const roundTripMs = (await this.#timePing()) === undefined ? undefined : await this.#timePing();
+    clearTimeout(late);
+    return roundTripMs;
+  }
+
+  async #timePing(): Promise<number | undefined> {
+    const sentAt = performance.now();
+    this.ping();
+    if (!this.#isClosed && this.#unansweredPings > 0)
+      await new Promise<void>((resolve) => (this.#onPingsAnswered = resolve));
+    this.#onPingsAnswered = undefined;
+    if (this.#unansweredPings === 0) return this.receivedAt - sentAt;
+    // A peer drops pings under backpressure, and one such ping must not spoil every later measurement.
+    this.#unansweredPings = 0;
+    return undefined;
   }
 
   /**
@@ -504,7 +532,7 @@ export class Lane implements DialTransport {
     if (message.$case === 'alive') {
       this.#peerSendsHeartbeats ||= message !== UNKNOWN_MESSAGE;
       if (message !== UNKNOWN_MESSAGE) this.onHeartbeat?.(message.value);
-      this.peerAnswersPings ||= message.value.pong === true;
+      if (message.value.pong === true) this.#receivePong();
       // Answers would pile up in memory if the peer does not read them.
       if (message.value.ping === true && !this.#stream.writableNeedDrain)
         this.send({ $case: 'alive', value: { ...this.heartbeatFields?.(), pong: true } });
@@ -517,6 +545,12 @@ export class Lane implements DialTransport {
     if (this.#use === 'requesting') this.#use = 'active';
     if (this.#awaiting === undefined) this.#message = message;
     else this.#awaiting(message);
+  }
+
+  #receivePong(): void {
+    this.peerAnswersPings = true;
+    this.#unansweredPings = Math.max(0, this.#unansweredPings - 1);
+    if (this.#unansweredPings === 0) this.#onPingsAnswered?.();
   }
 
   #receiveEarlyData(early: carry.EarlyData): void {
@@ -609,6 +643,7 @@ export class Lane implements DialTransport {
     this.#unread = undefined;
     if (destroy) this.#stream.destroy();
     this.#awaiting?.(undefined);
+    this.#onPingsAnswered?.();
     this.#notifyLost('tunnel-lost', detail);
     this.onClosed?.();
     this.#notifyDone();

@@ -45,6 +45,6 @@ export { waitReady } from './readiness.ts';
 export { LogRecorder } from './recorder.ts';
 export type { RecordedLine } from './recorder.ts';
 export { BALANCER_SOURCE_IP, Rig } from './rig.ts';
-export type { RigOptions } from './rig.ts';
+export type { RigAgentOptions, RigOptions } from './rig.ts';
 export { addSampleServers, addSampleSites } from './sample-machines.ts';
 export { prepareSshd } from './ssh.ts';

@@ -175,11 +175,12 @@ export class Rig {
    *
    * @param advertise Address to advertise. If it is unreachable, agents can reach the proxy only via the balancer.
    *   A function derives it from the address of the peer port.
+   * @param xylem The `xylem` program, such as an earlier release.
    */
-  async startProxy(id: string, advertise?: Advertise): Promise<ProxyInstance> {
+  async startProxy(id: string, advertise?: Advertise, xylem?: Command): Promise<ProxyInstance> {
     const { component, addresses } = this.#proxies.get(id) ?? (await this.#prepareProxy(id, advertise));
     this.#proxies.set(id, { component, addresses });
-    const service = this.#start(id, 'root-proxy', component);
+    const service = this.#start(id, 'root-proxy', component, { xylem });
     await waitReady(service, addresses.ops);
     return { id, service, addresses };
   }

@@ -36,6 +36,7 @@ export const OPENERS: Readonly<Record<Path, Opener>> = {
   'proxy-socks': cli.proxySocks,
   'proxy-http': cli.proxyHttp,
   connect: cli.runConnect,
+  ping: cli.runPing,
   'up-name': dialByName,
   'up-forward': useSavedForward,
   'resident-ssh': plainSshThroughResident,

@@ -221,6 +221,9 @@ function judge(state: State, user: User, attempt: Attempt): Verdict {
   const connection = describe(state, user, attempt);
   const verdict = permits(state, user, connection, factor);
   if (isRouted(path)) return all(verdict, permitsEveryRoute(state, user, connection, factor));
+  // A record rule does not stop a probe, which carries nothing to record.
+  if (path === 'ping' && verdict === false && isRestricted(state, user, target, 'record'))
+    return permits(state, user, { ...connection, isRecorded: true }, factor) === false ? false : undefined;
   const hasAccount = account !== undefined && connection.needs.includes(account);
   // For an account on only one port, plain ssh needs that port's CA, which these servers do not trust.
   if (path === 'resident-ssh' && verdict !== false && hasAccount)

@@ -115,6 +115,8 @@ const TRAITS = {
   'proxy-socks': { targets: STREAMS, by: 'login', isSealed: true },
   'proxy-http': { targets: ['web:http', 'address:http'], by: 'login', isSealed: true },
   connect: { targets: STREAMS, by: 'login', isSealed: true, isSlow: true },
+  /** `xylem ping`, which leaves no connection to keep. */
+  ping: { targets: ['web:echo', 'db:echo', 'address:echo', 'app:echo'], by: 'login', isSealed: true, isSlow: true },
   /** Through the background client: a name, a saved forward, plain ssh with the installed configuration, and `xylem ssh`. */
   'up-name': { targets: STREAMS, by: 'login', isSealed: true, isSlow: true },
   'up-forward': { targets: STREAMS, by: 'login', isSealed: true, isSlow: true },

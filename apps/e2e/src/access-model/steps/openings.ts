@@ -29,7 +29,10 @@ function everyPath(isKept: boolean, login: string = ALICE, suffix = ''): readonl
   return keysOf(PATHS).flatMap((path) => {
     const { targets, by, needsAccount, isWebWork } = PATHS[path];
     const as = { login: { as: login }, 'ssh-key': { as: 'alice' }, anyone: {} }[by];
-    const more = { ...(needsAccount && { account: 'root' as const }), ...(isKept && { keep: `${path}${suffix}` }) };
+    const more = {
+      ...(needsAccount && { account: 'root' as const }),
+      ...(isKept && path !== 'ping' && { keep: `${path}${suffix}` }),
+    };
     return dependent.includes(path) || isWebWork || targets.some(isDatabase)
       ? []
       : targets.slice(0, 1).map((target) => ({ open: path, target, ...as, ...more }));

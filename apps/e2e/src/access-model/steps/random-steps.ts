@@ -423,6 +423,7 @@ function proposeTry(source: Source): Attempt | Check {
     ...(targets.some(isDatabase) && { database: random.pick(DATABASES) }),
     ...(channels.length > 1 && { channel: random.pick(channels) }),
     ...(open !== 'terminal-reattach' &&
+      open !== 'ping' &&
       state.connections.size < MAX_CONNECTIONS &&
       random.chance(0.6) && { keep: `c${index}` }),
   };

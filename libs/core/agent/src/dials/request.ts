@@ -12,7 +12,9 @@ export type DialPurpose =
   /** A new lane for a connection that is open. */
   | { readonly kind: 'resume'; readonly attempt: number }
   /** A grant without a connection to the node, for a root proxy. The grant lasts as long as the lane is open. */
-  | { readonly kind: 'grant-only' };
+  | { readonly kind: 'grant-only' }
+  /** A timed TCP handshake with the node. The user gets no connection to it. */
+  | { readonly kind: 'probe' };
 
 export interface DialRequest {
   readonly open: carry.Open;
@@ -45,9 +47,10 @@ export function decodeOpen(open: carry.Open, proxy: string, isOnSealedLane: bool
   };
 }
 
-function decodePurpose({ seal, resume, grantOnly }: carry.Open): DialPurpose {
+function decodePurpose({ seal, resume, grantOnly, probe }: carry.Open): DialPurpose {
   if (seal !== undefined) return { kind: 'sealed-lane' };
   if (isStandbyRequest(resume)) return { kind: 'standby' };
   if (resume !== undefined) return { kind: 'resume', attempt: resume.attempt };
-  return { kind: grantOnly === true ? 'grant-only' : 'connect' };
+  if (grantOnly === true) return { kind: 'grant-only' };
+  return { kind: probe === true ? 'probe' : 'connect' };
 }

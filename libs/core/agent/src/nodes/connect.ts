@@ -68,6 +68,20 @@ export function connectNode(options: NodeConnectOptions): Promise<NodeConnectRes
   });
 }
 
+/** Connects like `connectNode` and closes the socket at once. The time leaves out the DNS lookup. */
+export async function timeNodeHandshake(
+  options: NodeConnectOptions,
+): Promise<{ readonly kind: 'connected'; readonly nodeMs: number } | NodeDialFailure> {
+  let startedAt = performance.now();
+  const resolve: Resolver = (...lookup) =>
+    (options.resolve ?? systemResolver)(...lookup).finally(() => (startedAt = performance.now()));
+  const result = await connectNode({ ...options, resolve });
+  if (result.kind === 'failed') return result;
+  const nodeMs = performance.now() - startedAt;
+  result.socket.resume().destroySoon();
+  return { kind: 'connected', nodeMs };
+}
+
 /**
  * Opens a UDP flow to a node, resolving its address like `connectNode`. Success does not mean that a service is
  * listening on the port.

@@ -6,6 +6,7 @@ import type { DialOutcome, EarlyDataSource, Lane, LaneMessage } from '@xylem/con
 import { readDenialReason } from '@xylem/policy';
 import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
+import type { RouteProbe } from './route-probe.ts';
 import { withProgress } from '../terminal/progress.ts';
 
 /** Time allowed beyond the dial timeout for the round trip to the root proxy. */
@@ -19,6 +20,7 @@ export interface DialAttempt
   readonly traceparent: string;
   readonly timeoutMs: number;
   readonly earlyData?: EarlyDataSource | undefined;
+  readonly probe?: RouteProbe | undefined;
 }
 
 /** The result of sending a request on a lane: the lane and the response. */
@@ -40,12 +42,12 @@ export interface Exchange {
  */
 export async function sendOpen(
   lane: Lane,
-  { wantsHostKey, sshLogin, earlyData, ...open }: DialAttempt,
+  { wantsHostKey, sshLogin, earlyData, probe, ...open }: DialAttempt,
   credentials: carry.UserRequest,
   token?: string,
 ): Promise<Exchange> {
   const userRequest = { ...credentials, wantsHostKey, sshLogin };
-  lane.send({ $case: 'open', value: { ...open, hops: 0, user: '', userRequest } });
+  lane.send({ $case: 'open', value: { ...open, hops: 0, user: '', userRequest, probe: probe && true } });
   const isSsh = wantsHostKey === true && open.seal === undefined;
   const sentToken = isSsh ? SSH_EARLY_DATA_TOKEN : token;
   const stop = sentToken === undefined ? undefined : earlyData && sendEarlyData(lane, sentToken, earlyData);

@@ -76,6 +76,11 @@ export class DialRequests {
   async #exchange(dial: DialAttempt): Promise<Exchange> {
     assertLoggedIn(this.#tls, this.#config.identityDir);
     const { leaf } = dial.target;
+    if (dial.probe !== undefined) {
+      // The root proxies measure their legs when they grant a sealed lane, so every probe asks for a new one.
+      const opened = await this.#openSealed(dial);
+      return opened instanceof Lane ? this.#sendSealed(opened, dial) : opened;
+    }
     if (dial.wantsHostKey === true && this.#readSignature() === undefined && !this.#sites.requiresProof(leaf)) {
       const plain = await this.#request(dial);
       if (!isDeniedFor(plain.answer, 'seal-required')) return plain;
@@ -119,6 +124,7 @@ export class DialRequests {
         `root proxy ${entry} offers no end-to-end encryption for the connection to ${name}, so no data was sent; upgrade the agent of site ${dial.target.leaf}, or if it is up to date, report the root proxy to your administrator`,
       );
     }
+    dial.probe?.granted(granted);
     const opening = this.#lanes.sealed.open(grant.lane, entry, dial.target, granted, performance.now() - startedAt);
     const lane = await opening.catch((error: unknown) => {
       // An agent's renewal causes both. The route is sound, so the retry must not depend on the time left for lost routes.
@@ -144,6 +150,7 @@ export class DialRequests {
   async #request(dial: DialAttempt): Promise<Exchange> {
     const { target, resume } = dial;
     const lane = await this.#lanes.take(target.leaf, resume !== undefined);
+    if (dial.probe !== undefined) await dial.probe.measureEntry(lane, this.#lanes.entryOf(lane));
     const credentials = this.#sign(lane, target, resume);
     if (dial.seal !== undefined) this.#lanes.preconnector.start();
     const exchange = await this.#lanes.reuse.run(lane, () => sendOpen(lane, dial, credentials));
@@ -159,6 +166,7 @@ export class DialRequests {
       if (!this.#observed.has(lane)) this.#sites.observe(dial.target.leaf, proof);
       this.#observed.add(lane);
       this.#sites.check(dial.target.leaf, proof);
+      if (dial.probe !== undefined) await dial.probe.measureAgent(lane);
     } catch (error) {
       lane.close();
       throw error;
@@ -171,6 +179,7 @@ export class DialRequests {
     const sealedTo = this.#lanes.sealed.agentOf(lane) ?? '';
     const send = (): Promise<Exchange> => sendOpen(lane, dial, credentials, this.#earlyDataTokens.get(lane));
     const exchange = await this.#lanes.reuse.run(lane, send, this.#lanes.sealed.controlLaneOf(lane));
+    dial.probe?.answered(exchange.answer);
     if (exchange.answer?.$case === 'outcome' && dial.resume === undefined)
       this.#earlyDataTokens.set(lane, exchange.answer.value.earlyDataToken);
     return { ...exchange, sealedTo };

@@ -40,6 +40,8 @@ import {
 } from './dial-errors.ts';
 import { isDeniedFor } from './dial-exchange.ts';
 import type { Exchange } from './dial-exchange.ts';
+import { createPinger } from './route-probe.ts';
+import type { RouteProbe, RouteSample } from './route-probe.ts';
 import type { SharedLanes } from './shared-lanes.ts';
 import { SiteGuard } from './site-guard.ts';
 import { sendAccess } from '../access/access-requests.ts';
@@ -51,6 +53,8 @@ import { DialRequests } from './dial-requests.ts';
 import { refuseClient } from './dial-hooks.ts';
 import type { DialHooks, FailedDial } from './dial-hooks.ts';
 import { OutageNotices } from './outage-notices.ts';
+
+export type { Leg, RouteSample } from './route-probe.ts';
 
 /** Delay before retrying a dial whose route was lost. */
 const LOST_PAUSE_MS = 100;
@@ -72,6 +76,8 @@ export interface DialOptions {
   readonly sshLogin?: carry.SshLogin | undefined;
   /** The first bytes of the socket that will be passed to `carry`. Sending them with the dial saves a round trip. */
   readonly earlyData?: EarlyDataSource | undefined;
+  /** Makes the dial a probe, and collects its measurements. */
+  readonly probe?: RouteProbe | undefined;
 }
 
 export interface DiallerOptions {
@@ -206,11 +212,12 @@ export class Dialler {
   async #dialOnce(
     target: Target,
     traceparent: string,
-    { onHostKey, sshLogin, earlyData }: DialOptions,
+    { onHostKey, sshLogin, earlyData, probe }: DialOptions,
   ): Promise<Endpoint> {
     const { timeoutMs } = this.#config;
-    const dial = { target, traceparent, timeoutMs, wantsHostKey: onHostKey !== undefined, sshLogin };
-    const exchange = await this.#requests.exchange({ ...dial, earlyData });
+    const wantsHostKey = onHostKey !== undefined || probe?.isSsh === true;
+    const dial = { target, traceparent, timeoutMs, wantsHostKey, sshLogin };
+    const exchange = await this.#requests.exchange({ ...dial, earlyData, probe });
     const { lane, userRequest, answer, sealedTo, earlyDataToken } = exchange;
     if (answer === undefined && earlyDataToken !== undefined) return this.#recover(target, exchange, earlyDataToken);
     if (answer?.$case === 'reset')
@@ -238,6 +245,10 @@ export class Dialler {
       return node;
     }
     this.#lanes.releaseRefused(exchange);
+    if (probe?.isSsh === false && isDeniedFor(answer, 'recording-required')) {
+      probe.isSsh = true;
+      return this.#dialOnce(target, traceparent, { probe });
+    }
     const detail = response === undefined || response.detail === '' ? '' : `: ${escapeUnprintable(response.detail)}`;
     if (onHostKey !== undefined && isDeniedFor(answer, 'approval-required'))
       for (const hook of this.#hooks) hook.onAccessEnded?.(this.#config.identityDir, target);
@@ -347,6 +358,12 @@ export class Dialler {
   /** Connects to a node and returns the connection as an in-process stream. */
   async open(target: Target): Promise<Duplex> {
     return this.toStream(await this.dial(target));
+  }
+
+  /** Returns a function that times each leg of the route to a node. */
+  createPinger(target: Target): () => Promise<RouteSample> {
+    const open = async (probe: RouteProbe): Promise<Duplex> => this.toStream(await this.dial(target, { probe }));
+    return createPinger(open, target, this.#config.timeoutMs);
   }
 
   /** Wraps an endpoint from `dial` in an in-process stream. */

@@ -74,6 +74,7 @@ export function describeDial(dial: DialSummary, { labels, approvedRequests }: Di
     appHost: dial.appHost,
     share: isShareSite(dial.leaf) && findDialledApp(dial.userRequest),
     grantOnly,
+    probe: grant?.isProbe,
     delegate: dial.delegation?.name,
     publishedKey: dial.key?.name,
     ...describeGrant(grant),

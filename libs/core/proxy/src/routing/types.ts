@@ -27,6 +27,8 @@ export interface RouterDialRequest extends Target {
   readonly path: AccessPath | 'peer';
   /** Set to ask for a grant without a connection to the node. */
   readonly grantOnly?: boolean | undefined;
+  /** Set to time each leg of the route, for `xylem ping`. */
+  readonly probe?: boolean | undefined;
   /** Whether the root proxy that the user connected to records this session. */
   readonly isRecorded?: boolean | undefined;
   /** Login ID of the access token, if one was used. Revoking the login closes the connection. */

@@ -78,6 +78,15 @@ export function runConnect({ programs, people, nodes }: ModelDeployment, { as = 
   return awaitGreeting(programs.start(programs.xylem, args, besideFullLogin));
 }
 
+export async function runPing(
+  { programs, people, nodes }: ModelDeployment,
+  { as = '', target, isRespelled }: Attempt,
+): Promise<Observation> {
+  const args = ['ping', '-c', '1', nodes.locate(target, isRespelled).text, ...people.session(as).flags];
+  const { transcript } = programs.start(programs.xylem, args);
+  return (await transcript.find(/^slowest leg/m)) === undefined ? refused(transcript.ending ?? '') : ALLOWED;
+}
+
 /** Deletes the saved certificates, each of which may stay valid for five minutes after its account is withdrawn. */
 export function forgetCertificates({ directory }: Session): void {
   rmSync(join(directory, 'ssh'), { recursive: true, force: true });

@@ -264,7 +264,11 @@ export interface Alive {
     | boolean
     | undefined;
   /** From a root proxy to a client: the round-trip time to the nearest root proxy of another region, if there is one. */
-  nextRegionMs?: number | undefined;
+  nextRegionMs?:
+    | number
+    | undefined;
+  /** From an agent, on a sealed lane: it understands `Open.probe`. */
+  servesProbes?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -352,7 +356,22 @@ export interface Open {
    * Asks for a grant without a connection to the node. The lane then carries no payload, and is reset when the grant
    * ends. Set by root proxies only; ignored from users. Older agents drop this field and connect.
    */
-  grantOnly?: boolean | undefined;
+  grantOnly?:
+    | boolean
+    | undefined;
+  /**
+   * Asks each root proxy to time its leg of the route, and the agent to time a TCP handshake with the node instead of
+   * connecting the user to it. The lane then carries no payload. Older agents drop this field and connect.
+   */
+  probe?: boolean | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** One part of a probe's route. It begins where the previous one ends, or at the root proxy that answers. */
+export interface Leg {
+  /** The root proxy at which the leg ends. Empty if it ends at the agent. */
+  proxy: string;
+  roundTripMs: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -543,7 +562,21 @@ export interface Outcome {
    * With `sealed`, the site key's signature of the agent's TLS certificate (docs/reference/protocol.md, "SSH
    * signatures"). Absent if the site has no key.
    */
-  siteProof?: string | undefined;
+  siteProof?:
+    | string
+    | undefined;
+  /** From a root proxy, for a probe that was granted. */
+  legs?:
+    | Legs
+    | undefined;
+  /** From an agent, for a probe: how long the TCP handshake with the node took. Absent if the agent made none. */
+  nodeMs?: number | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The legs towards the agent, in order. They end early at a root proxy that did not measure its leg. */
+export interface Legs {
+  entries: Leg[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -623,7 +656,11 @@ export interface Grant {
    * The nodes' ports that lead to the host, for checking SSH forwards against the closed upstreams of apps. They are sent
    * like `aliases`.
    */
-  hostPorts?: HostPorts | undefined;
+  hostPorts?:
+    | HostPorts
+    | undefined;
+  /** Set if the dial was a probe, which carries no payload. */
+  isProbe?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1693,7 +1730,7 @@ export const Retire: MessageFns<Retire> = {
 };
 
 function createBaseAlive(): Alive {
-  return { ping: undefined, pong: undefined, nextRegionMs: undefined, _unknownFields: {} };
+  return { ping: undefined, pong: undefined, nextRegionMs: undefined, servesProbes: undefined, _unknownFields: {} };
 }
 
 export const Alive: MessageFns<Alive> = {
@@ -1706,6 +1743,9 @@ export const Alive: MessageFns<Alive> = {
     }
     if (message.nextRegionMs !== undefined) {
       writer.uint32(24).uint32(message.nextRegionMs);
+    }
+    if (message.servesProbes !== undefined) {
+      writer.uint32(32).bool(message.servesProbes);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1755,6 +1795,14 @@ export const Alive: MessageFns<Alive> = {
             message.nextRegionMs = reader.uint32();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.servesProbes = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1783,6 +1831,7 @@ export const Alive: MessageFns<Alive> = {
     message.ping = object.ping ?? undefined;
     message.pong = object.pong ?? undefined;
     message.nextRegionMs = object.nextRegionMs ?? undefined;
+    message.servesProbes = object.servesProbes ?? undefined;
     return message;
   },
 };
@@ -2186,6 +2235,7 @@ function createBaseOpen(): Open {
     publishedClient: undefined,
     seal: undefined,
     grantOnly: undefined,
+    probe: undefined,
     _unknownFields: {},
   };
 }
@@ -2227,6 +2277,9 @@ export const Open: MessageFns<Open> = {
     }
     if (message.grantOnly !== undefined) {
       writer.uint32(168).bool(message.grantOnly);
+    }
+    if (message.probe !== undefined) {
+      writer.uint32(176).bool(message.probe);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2348,6 +2401,14 @@ export const Open: MessageFns<Open> = {
             message.grantOnly = reader.bool();
             continue;
           }
+          case 22: {
+            if (tag !== 176) {
+              break;
+            }
+
+            message.probe = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2393,6 +2454,90 @@ export const Open: MessageFns<Open> = {
       : undefined;
     message.seal = (object.seal !== undefined && object.seal !== null) ? Seal.fromPartial(object.seal) : undefined;
     message.grantOnly = object.grantOnly ?? undefined;
+    message.probe = object.probe ?? undefined;
+    return message;
+  },
+};
+
+function createBaseLeg(): Leg {
+  return { proxy: "", roundTripMs: 0, _unknownFields: {} };
+}
+
+export const Leg: MessageFns<Leg> = {
+  encode(message: Leg, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.proxy !== "") {
+      writer.uint32(10).string(message.proxy);
+    }
+    if (message.roundTripMs !== 0) {
+      writer.uint32(17).double(message.roundTripMs);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Leg {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLeg();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.proxy = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.roundTripMs = reader.double();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Leg>, I>>(base?: I): Leg {
+    return Leg.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Leg>, I>>(object: I): Leg {
+    const message = createBaseLeg();
+    message.proxy = object.proxy ?? "";
+    message.roundTripMs = object.roundTripMs ?? 0;
     return message;
   },
 };
@@ -3431,6 +3576,8 @@ function createBaseOutcome(): Outcome {
     earlyDataUnused: undefined,
     hasRoom: undefined,
     siteProof: undefined,
+    legs: undefined,
+    nodeMs: undefined,
     _unknownFields: {},
   };
 }
@@ -3472,6 +3619,12 @@ export const Outcome: MessageFns<Outcome> = {
     }
     if (message.siteProof !== undefined) {
       writer.uint32(210).string(message.siteProof);
+    }
+    if (message.legs !== undefined) {
+      Legs.encode(message.legs, writer.uint32(218).fork()).join();
+    }
+    if (message.nodeMs !== undefined) {
+      writer.uint32(225).double(message.nodeMs);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3585,6 +3738,22 @@ export const Outcome: MessageFns<Outcome> = {
             message.siteProof = reader.string();
             continue;
           }
+          case 27: {
+            if (tag !== 218) {
+              break;
+            }
+
+            message.legs = Legs.decode(reader, reader.uint32());
+            continue;
+          }
+          case 28: {
+            if (tag !== 225) {
+              break;
+            }
+
+            message.nodeMs = reader.double();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3623,6 +3792,79 @@ export const Outcome: MessageFns<Outcome> = {
     message.earlyDataUnused = object.earlyDataUnused ?? undefined;
     message.hasRoom = object.hasRoom ?? undefined;
     message.siteProof = object.siteProof ?? undefined;
+    message.legs = (object.legs !== undefined && object.legs !== null) ? Legs.fromPartial(object.legs) : undefined;
+    message.nodeMs = object.nodeMs ?? undefined;
+    return message;
+  },
+};
+
+function createBaseLegs(): Legs {
+  return { entries: [], _unknownFields: {} };
+}
+
+export const Legs: MessageFns<Legs> = {
+  encode(message: Legs, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.entries) {
+      Leg.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Legs {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLegs();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.entries.push(Leg.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Legs>, I>>(base?: I): Legs {
+    return Legs.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Legs>, I>>(object: I): Legs {
+    const message = createBaseLegs();
+    message.entries = object.entries?.map((e) => Leg.fromPartial(e)) || [];
     return message;
   },
 };
@@ -3655,6 +3897,7 @@ function createBaseGrant(): Grant {
     standingAccounts: undefined,
     openUntilMs: undefined,
     hostPorts: undefined,
+    isProbe: undefined,
     _unknownFields: {},
   };
 }
@@ -3750,6 +3993,9 @@ export const Grant: MessageFns<Grant> = {
     }
     if (message.hostPorts !== undefined) {
       HostPorts.encode(message.hostPorts, writer.uint32(210).fork()).join();
+    }
+    if (message.isProbe !== undefined) {
+      writer.uint32(216).bool(message.isProbe);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3983,6 +4229,14 @@ export const Grant: MessageFns<Grant> = {
             message.hostPorts = HostPorts.decode(reader, reader.uint32());
             continue;
           }
+          case 27: {
+            if (tag !== 216) {
+              break;
+            }
+
+            message.isProbe = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4044,6 +4298,7 @@ export const Grant: MessageFns<Grant> = {
     message.hostPorts = (object.hostPorts !== undefined && object.hostPorts !== null)
       ? HostPorts.fromPartial(object.hostPorts)
       : undefined;
+    message.isProbe = object.isProbe ?? undefined;
     return message;
   },
 };
