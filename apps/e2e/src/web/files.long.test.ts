@@ -183,8 +183,11 @@ describe('files and terminals', () => {
     assert.equal(read(home(web, 'app.conf')), 'port=2');
   });
 
-  /** Drops a new folder of random files on a new folder of the node. `assertArrived` compares the two. */
-  async function dropFolder(sizes: Readonly<Record<string, number>>): Promise<{ assertArrived: () => Promise<void> }> {
+  /** Drops a new folder of random files on a new folder of the node. `script` runs in the page first. */
+  async function dropFolder(
+    sizes: Readonly<Record<string, number>>,
+    script = '',
+  ): Promise<{ assertArrived: () => Promise<void> }> {
     const [here, there] = ['local-', 'remote-'].map((prefix) => fs.mkdtempSync(join(deployment.directory, prefix)));
     for (const [name, bytes] of Object.entries(sizes)) {
       fs.mkdirSync(dirname(join(here, 'top', name)), { recursive: true });
@@ -192,6 +195,7 @@ describe('files and terminals', () => {
       else fs.writeFileSync(join(here, 'top', name), randomBytes(bytes));
     }
     await open(there);
+    await page.evaluate(script);
     const devices = await page.context().newCDPSession(page);
     const data = { items: [], files: [join(here, 'top')], dragOperationsMask: 1 };
     for (const type of ['dragEnter', 'dragOver', 'drop'] as const)
@@ -221,8 +225,19 @@ describe('files and terminals', () => {
   const MIXED = { 'a/b/small': 10, 'a/empty': 0, 'a/nothing/': 0, 'c/large': 600_000, medium: 100_000 };
 
   test('a batch whose answer is lost is repeated, and its files do not count as taken', async () => {
-    await page.route(/\/upload-batch\?/, (route) => route.fetch().then(() => route.abort()), { times: 1 });
-    await (await dropFolder(MIXED)).assertArrived();
+    const loseAnswer = `{
+      const send = fetch;
+      window.fetch = async (url, options) => {
+        const response = await send(url, options);
+        if (!url.includes('/upload-batch?')) return response;
+        window.fetch = send;
+        window.lostStatus = response.status;
+        throw new TypeError('Failed to fetch');
+      };
+      undefined;
+    }`;
+    await (await dropFolder(MIXED, loseAnswer)).assertArrived();
+    assert.equal(await page.evaluate('window.lostStatus'), 200);
   });
 
   test('a root proxy that takes no batches gets the files singly', async () => {
