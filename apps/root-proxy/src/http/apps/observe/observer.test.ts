@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { NOOP_TRACING, createMetrics } from '@xylem/service';
 import { RequestObserver } from './observer.ts';
 
-function createObserver(hosts: readonly string[] = []) {
+function createObserver(hosts: readonly string[] = [], tracing = NOOP_TRACING) {
   const [apps, metrics, toOwner] = [new Set(hosts), createMetrics({}), [] as string[]];
   const served = {
     apps,
@@ -13,7 +13,7 @@ function createObserver(hosts: readonly string[] = []) {
     isVacantShare: (host: string) => host.endsWith('.share.example'),
   };
   const shareLog = { add: (_site, { path, status }) => toOwner.push(`${path} ${status}`) };
-  const observer = new RequestObserver({ telemetry: { metrics, tracing: NOOP_TRACING }, served, shareLog });
+  const observer = new RequestObserver({ telemetry: { metrics, tracing }, served, shareLog });
   const request = (host: string, statuses = [200], target = '/'): void => {
     const exchange = { method: 'GET', target, headers: {} };
     const observed = observer.begin({ exchange, host, receivedAt: performance.now() });
@@ -21,7 +21,7 @@ function createObserver(hosts: readonly string[] = []) {
     observed.end();
   };
   const listLabels = () => metrics.render().match(/(?<=request_seconds_count\{app=")[^"]*/g) ?? [];
-  return { apps, toOwner, request, listLabels };
+  return { observer, apps, toOwner, request, listLabels };
 }
 
 test('a label is a configured name, and goes away with its app', () => {
@@ -60,5 +60,21 @@ test("a share's owner is told of a request once, without its query", () => {
     const { request, toOwner } = createObserver();
     request('demo.share.example', statuses, target);
     assert.deepEqual(toOwner, expected);
+  }
+});
+
+test("a request that is not sampled keeps the caller's trace headers, and so the app's own sampling", () => {
+  const context = (digit: string, flags: string): string => `00-${digit.repeat(32)}-${digit.repeat(16)}-${flags}`;
+  const sent = [['traceparent', context('a', '01')]];
+  for (const [flags, fields, expected] of [
+    ['00', sent, sent],
+    ['02', [], []],
+    ['01', sent, [['traceparent', context('b', '01')]]],
+    ['03', [], [['traceparent', context('b', '03')]]],
+  ] as const) {
+    const startSpan = () => ({ traceparent: context('b', flags) });
+    const { observer } = createObserver([], { isEnabled: true, startSpan });
+    const exchange = { method: 'GET', target: '/', headers: Object.fromEntries(fields) };
+    assert.deepEqual(observer.begin({ exchange, host: 'www.example', source: '' }).propagate(fields), expected);
   }
 });

@@ -26,6 +26,10 @@ export function readTraceId(traceparent: string | readonly string[] = ''): strin
   return TRACEPARENT.exec(String(traceparent))?.[1];
 }
 
+function isSampled(traceparent: string): boolean {
+  return Number.parseInt(traceparent.slice(-2), 16) % 2 === 1;
+}
+
 export class RequestSpans {
   readonly #tracing: Tracing;
   readonly #method: ReturnType<typeof describeHttpMethod>;
@@ -79,6 +83,8 @@ export class RequestSpans {
 
   /** `tracestate` belongs to the caller's trace, so it is dropped if that is not continued. */
   propagate(fields: HeaderList): HeaderList {
+    // An app follows its parent's sampled flag, so the context of an unsampled span would turn the app's own traces off.
+    if (!isSampled(this.traceparent)) return fields;
     const kept = this.#isCallersTrace ? fields : withoutHeaders(fields, 'tracestate');
     return withHeader(kept, 'traceparent', (this.#client ?? this.#server).traceparent);
   }
