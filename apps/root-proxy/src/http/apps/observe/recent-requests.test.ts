@@ -24,6 +24,12 @@ test('a request is forgotten after 15 minutes', () => {
   assert.deepEqual([14.9, 15, 19.9, 20].map(countAt), [2, 1, 1, undefined]);
 });
 
+test('a download that is cut off long after its request has no latency', () => {
+  assert.deepEqual(summarizeCounts([{ app: 'wiki', buckets: [], errors: 1 }]), [
+    { app: 'wiki', requests: 0, errors: 1, medianMs: 0, p95Ms: 0 },
+  ]);
+});
+
 test('absurd counts from one proxy still fit the response', () => {
   const absurd = { app: 'wiki', buckets: Array(500).fill(2 ** 32 - 1), errors: 2 ** 32 - 1 };
   const [{ app: _app, ...figures }] = summarizeCounts([absurd, absurd]);

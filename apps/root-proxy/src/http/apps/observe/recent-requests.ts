@@ -63,7 +63,7 @@ export function summarizeCounts(counts: readonly peer.AppRequestCounts[]): acces
     const percentile = (share: number): number => {
       let seen = 0;
       const index = buckets.findIndex((count) => (seen += count) >= share * requests);
-      return Math.round(2 ** (index / BUCKETS_PER_DOUBLING));
+      return requests === 0 ? 0 : Math.round(2 ** (index / BUCKETS_PER_DOUBLING));
     };
     return {
       app,
