@@ -219,6 +219,10 @@ class SeriesSet<Label extends string, State> {
   }
 
   get(labels: MetricLabels<Label>): State {
+    // A series of one label is found without an allocation, because some are used for every request.
+    const only = this.#names.length === 1 ? this.#names[0] : undefined;
+    const known = only === undefined ? undefined : this.#series.get(labels[only]);
+    if (known !== undefined) return known.state;
     const values = this.#names.map((name) => labels[name]);
     const hasRoom = this.#series.size < DYNAMIC_SERIES_LIMIT || this.#series.has(values.join('\0'));
     return this.#stateOf(hasRoom ? values : values.map(() => OVERFLOW));
