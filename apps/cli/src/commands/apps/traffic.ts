@@ -1,5 +1,6 @@
 import { errorMessage } from '@xylem/base';
 import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
+import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { describeAppTraffic } from '@xylem/status/app-traffic';
 import { AccessService } from '@xylem/wire/access';
@@ -19,8 +20,13 @@ export async function fetchTraffic(app: string, login: ClientConfig | undefined)
     return { isUnknown: true, omission: 'the local administrator cannot ask root proxies; see Apps in the web UI' };
   return withRootProxy(login, (root) => root.unary(AccessService.getAppTraffic, { app }, login.timeoutMs)).then(
     ({ apps: [counts], omission }) => ({ counts, omission }),
-    (error: unknown) => ({ isUnknown: true, omission: errorMessage(error) }),
+    (error: unknown) => ({ isUnknown: true, omission: explainFailure(error) }),
   );
+}
+
+export function explainFailure(error: unknown): string {
+  const isOutdated = error instanceof Error && isUnimplemented(error.cause);
+  return isOutdated ? 'the root proxy counts no requests until it is upgraded' : errorMessage(error);
 }
 
 export function describeTraffic({ counts, omission, isUnknown }: RecentTraffic): string {
