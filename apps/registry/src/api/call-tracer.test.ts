@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
+import { NOOP_TRACING } from '@xylem/service';
 import type { Tracing } from '@xylem/service';
 import { RegistryService } from '@xylem/wire/registry';
 import { CallTracer } from './call-tracer.ts';
@@ -44,7 +45,17 @@ test("an HTTP request is named by its route, and fails only by the server's faul
     ['PURGE', undefined, 404, '', ['HTTP']],
   ] as const) {
     const { tracer, seen } = createTracer();
-    tracer.startHttp(method, route, undefined, undefined)({ status, text });
+    tracer.startHttp(method, route, undefined, undefined, 'anonymous')({ status, text });
     assert.deepEqual(seen, expected);
   }
+});
+
+test('only a caller with a certificate decides whether its HTTP request is sampled', (t) => {
+  const startSpan = t.mock.fn(NOOP_TRACING.startSpan);
+  const tracer = new CallTracer({ ...NOOP_TRACING, startSpan });
+  for (const caller of ['anonymous', 'authenticated'] as const) tracer.startHttp('GET', '/', '', 'context', caller);
+  assert.deepEqual(
+    startSpan.mock.calls.map(({ arguments: [, options] }) => options?.isParentUntrusted),
+    [true, false],
+  );
 });

@@ -76,12 +76,14 @@ export class CallTracer {
    * Returns a function that ends the span.
    *
    * @param route A declared route, never the text of the request. Undefined if no route matches.
+   * @param caller Only a caller with a certificate decides whether its request is sampled.
    */
   startHttp(
     method: string,
     route: string | undefined,
     address: string | undefined,
     traceparent: string | undefined,
+    caller: 'authenticated' | 'anonymous',
   ): (response: { readonly status: number; readonly text: string }) => void {
     const known = describeHttpMethod(method);
     const name = [known.name, route].join(' ').trimEnd() as CallSpanName;
@@ -91,7 +93,8 @@ export class CallTracer {
       ...(route !== undefined && { [ATTRIBUTE.httpRoute]: route }),
       ...(address !== undefined && { [ATTRIBUTE.clientAddress]: address }),
     };
-    const span = this.#tracing.startSpan(name, { kind: 'server', traceparent, attributes });
+    const isParentUntrusted = caller !== 'authenticated';
+    const span = this.#tracing.startSpan(name, { kind: 'server', traceparent, isParentUntrusted, attributes });
     return ({ status, text }) => {
       span.setAttribute(ATTRIBUTE.httpStatus, status);
       if (status >= 500) {

@@ -215,7 +215,7 @@ export class Dispatcher implements Relay {
     // Report only known paths, so that clients cannot inject arbitrary values into metrics and logs.
     const where = routes.length === 0 ? 'unknown' : request.path;
     const route = routes.length === 0 ? undefined : request.path;
-    const endSpan = this.#hooks.tracer?.startHttp(request.method, route, request.address, traceparent);
+    const endSpan = this.#hooks.tracer?.startHttp(request.method, route, request.address, traceparent, 'anonymous');
     const { code, ...response } = await this.#runEnrolment(routes, request).then(
       (body) => ({ code: 'ok', status: 200, retryAfter: undefined, text: JSON.stringify(body) }),
       (error: unknown) => this.#describeFailure(where, error),

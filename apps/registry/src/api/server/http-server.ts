@@ -124,6 +124,7 @@ export class RegistryHttpServer {
         this.#liveGateway.findTemplate(method, url) ?? this.#gateway.findTemplate(method, url),
         typeof peer === 'string' ? (origin?.client ?? origin?.peer) : readIpAddress(peer.address),
         traceparent,
+        typeof peer === 'string' ? 'anonymous' : 'authenticated',
       );
       const answer = await (isLive
         ? this.#askRootProxy(request, response, peer, origin)
