@@ -15,9 +15,9 @@ import type { registry as wire } from '@xylem/wire/registry';
 import { CAPABILITIES } from '@xylem/policy';
 import { now } from '@xylem/proxy/clock';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
+import { GroupUpdateAssembler } from './group-updates.ts';
 
-/** Maximum message size, which must fit the full view of a large deployment. */ import { GroupUpdateAssembler } from './group-updates.ts';
-
+/** Maximum message size, which must fit the full view of a large deployment. */
 const MAX_MESSAGE_BYTES = 16 * 1_024 * 1_024;
 const CONNECT_TIMEOUT_MS = 4_000;
 /**

@@ -14,7 +14,9 @@ const RULES = [
   rule('ann-berlin'),
   rule('db'),
   rule('x'),
+  rule('y'),
   rule('db-recorded', 'record', 'db'),
+  rule('z'),
   rule('last'),
 ];
 const TEXT = `# top\napps:\n${APPS}rules:\n${RULES.join('')}admins: [ann]\n`;
@@ -35,12 +37,31 @@ const CASES: readonly Case[] = [
   ['a removed app', matchEntriesOfApp(app.host), (text) => removeApp(text, app.host)],
 ];
 
-for (const [name, needs, change] of CASES)
+function editWhole(text: string, change: Case[2]): string {
+  return change(new YamlText(text)).keepCommentsOf(new YamlText(text)).text;
+}
+
+function editFolded(text: string, [, needs, change]: Case): string {
+  const folded = foldPolicyText(text, (_, entry) => needs(entry));
+  return folded.unfold(editWhole(folded.text, change));
+}
+
+for (const each of CASES) {
+  const [name, needs, change] = each;
   test(`editing the folded text gives the same comments and layout as editing the whole: ${name}`, () => {
-    const edit = (text: string): string => change(new YamlText(text)).keepCommentsOf(new YamlText(text)).text;
-    for (const text of [TEXT, TEXT.replaceAll('\n', '\r\n')]) {
-      const folded = foldPolicyText(text, (_, entry) => needs(entry));
-      assert.doesNotMatch(folded.text, /name: x/);
-      assert.equal(folded.unfold(edit(folded.text)), edit(text));
+    // Many editors save a file without a final line break.
+    const endsWithRule = `apps:\n${APPS}rules:\n${RULES.join('')}`.replace('\n\n  # after last\n', '');
+    const endsWithApp = `rules:\n${RULES.join('')}apps:\n${APPS.replace(/ +[cd]\..*\n/g, '').trimEnd()}`;
+    for (const text of [TEXT, endsWithRule, endsWithApp].flatMap((one) => [one, one.replaceAll('\n', '\r\n')])) {
+      assert.doesNotMatch(foldPolicyText(text, (_, entry) => needs(entry)).text, /name: x/);
+      assert.equal(editFolded(text, each), editWhole(text, change));
     }
   });
+}
+
+test('removing an app never adds the comment after it to the block scalar before it', () => {
+  const header = '    requestHeaders:\n      X-Key: >-\n        secret\n';
+  const first = `  a.example.com:\n    upstream: web.berlin:80\n${header}`;
+  const text = `apps:\n${first}  b.example.com: web.berlin:81\n        # note\n  c.example.com: web.berlin:82\n`;
+  assert.throws(() => editFolded(text, CASES.at(-1) ?? assert.fail()), /would also change other entries/);
+});

@@ -51,7 +51,13 @@ export function parseBoundedYaml(text: string, lines: LineCounter, maxTokens: nu
   return { kind: 'parsed', documents: compose(tokens) };
 }
 
-export function hasMoreTokens(text: string, maxTokens: number): boolean {
+/** Returns false only if the text as a whole is certain to be within the limits on tokens and keys. */
+export function mayExceedLimits(text: string, maxTokens: number): boolean {
+  const maxKeys = maxTokens / TOKENS_PER_KEY;
+  return hasMoreTokens(text, maxTokens) || (text.length > maxKeys && text.replaceAll(/[^:?]+/g, '').length > maxKeys);
+}
+
+function hasMoreTokens(text: string, maxTokens: number): boolean {
   if (text.length <= maxTokens) return false;
   let count = 0;
   for (TOKEN.lastIndex = 0; count <= maxTokens && TOKEN.test(text);) count += 1;

@@ -20,9 +20,12 @@ export interface TextSection {
   readonly entries: readonly TextEntry[];
 }
 
-/** A section's key, any blank lines and comments, and then the first entry's indentation and dash. */
+/**
+ * A section's key, any blank lines and comments, and then the first entry's indentation and dash. The indentation is
+ * limited because it becomes part of another regular expression.
+ */
 const SECTION_START =
-  /(?<=^|\n)(rules|apps|groups):(?: +(?:#[^\r\n]*)?)?\r?\n(?: *(?:#[^\r\n]*)?\r?\n)*(?=( *- | +(?=[\w"'])))/g;
+  /(?<=^|\n)(rules|apps|groups):(?: +(?:#[^\r\n]*)?)?\r?\n(?: *(?:#[^\r\n]*)?\r?\n)*(?=( {0,64}- | {1,64}(?=[\w"'])))/g;
 /** Directives, tabs and unusual line breaks can change how lines belong together. */
 const UNUSUAL = /^%|\t|\r(?!\n)/m;
 
@@ -63,7 +66,10 @@ export function formatPlaceholder(prefix: string, offset: number): string {
   return `${prefix}${PLACEHOLDER}${offset}: x`;
 }
 
-/** Folds the entries for which `isHidden` holds. The last of each section stays, because an edit may append to it. */
+/**
+ * Folds the entries for which `isHidden` holds. The last of each section stays, because an edit may append to it. So does
+ * the entry before one that is not hidden, because a removal can take its line break or join other lines to it.
+ */
 export function foldEntries(
   source: string,
   sections: readonly TextSection[],
@@ -73,8 +79,9 @@ export function foldEntries(
   let [text, position] = ['', 0];
   for (const { name, prefix, entries } of sections) {
     let runStart: number | undefined;
-    for (const entry of entries) {
-      if (entry !== entries.at(-1) && isHidden(name, entry)) {
+    const hidden = entries.map((entry) => isHidden(name, entry));
+    for (const [index, entry] of entries.entries()) {
+      if (hidden[index] === true && hidden[index + 1] === true) {
         runStart ??= entry.start;
         continue;
       }

@@ -4,8 +4,9 @@ import * as fc from 'fast-check';
 import { Composer } from 'yaml';
 import { decodeDistributedPolicy, encodeDistributedPolicy } from './distribution.ts';
 import { PolicyDocument } from './document.ts';
-import { foldPolicyText, readByEntries } from './policy-text.ts';
+import { foldPolicyText, preparePolicyText, readByEntries } from './policy-text.ts';
 import { readNewPolicy } from './read-policy.ts';
+import { RecentResults } from './recent-results.ts';
 import { redactPolicyText } from './redaction.ts';
 import { toStoredText } from './stored-text.ts';
 
@@ -59,6 +60,27 @@ test('a text that is read entry by entry means what it means as a whole', async 
   assert.ok(read > 200, `only ${read} texts were read by entries`);
 });
 
+test('a text with too many keys in all its entries together is left to the whole parse, which refuses it', () => {
+  const entry = `- ${Array.from({ length: 20 }, (_, index) => `k${index}:`).join('\n  ')}\n`;
+  const isReadByEntries = (count: number): boolean =>
+    preparePolicyText(`rules:\n${entry.repeat(count)}`).next().done !== true;
+  assert.deepEqual([6_600, 6_700].map(isReadByEntries), [true, false]);
+});
+
+test('any depth of indentation is read', () => {
+  assert.ok(readNewPolicy(`rules:\n${' '.repeat(100_000)}${rule('deep')}`).ok);
+});
+
+test('policies that are read at the same time cannot grow the cache without bound', () => {
+  const results = new RecentResults<number>();
+  const keys = Array.from({ length: 1_000 }, (_, index) => String(index).padEnd(10_000, 'x'));
+  for (const key of keys) results.get(key, () => 1);
+  assert.deepEqual(
+    [keys[0], keys.at(-1)].map((key = '') => results.get(key, () => 2)),
+    [1, 2],
+  );
+});
+
 test('a new version parses only its changed entries, whatever is done with it', (t) => {
   assert.ok(readNewPolicy(`${APPS}rules:\n${RULES}`).ok);
   const compose = t.mock.method(Composer.prototype, 'next');
@@ -73,7 +95,7 @@ test('a new version parses only its changed entries, whatever is done with it', 
 test('folding keeps the offsets and the needed entries, and unfolding restores the rest', () => {
   const text = `rules:\n${RULES}admins: [ann]\n`;
   const folded = foldPolicyText(text, (_, entry) => JSON.stringify(entry).includes('"r7"'));
-  assert.deepEqual(folded.text.match(/(?<=name: )\w+/g), ['r7', 'r199']);
+  assert.deepEqual(folded.text.match(/(?<=name: )\w+/g), ['r6', 'r7', 'r199']);
   assert.equal(folded.text.indexOf(rule('r7')), text.indexOf(rule('r7')));
   assert.equal(folded.unfold(folded.text.replace(rule('r7'), '')), text.replace(rule('r7'), ''));
   assert.throws(() => folded.unfold(folded.text.replace('xx', 'x')), /would also change other entries/);

@@ -3,7 +3,7 @@ import { isRecord } from '@xylem/base';
 import { BoundedMap } from '@xylem/base/bounded-map';
 import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import { finishSteps } from '../rules/steps.ts';
-import { hasMoreTokens } from './bounded-yaml.ts';
+import { mayExceedLimits } from './bounded-yaml.ts';
 import { PolicyDocument } from './document.ts';
 import type { YamlValue } from './document.ts';
 import { PLACEHOLDER, findSections, foldEntries, formatPlaceholder } from './entries.ts';
@@ -29,7 +29,7 @@ export function readByEntries(text: string): YamlValue | undefined {
 
 /** Does most of the work of `readPolicy` in small steps, so that the next call of that function is quick. */
 export function* preparePolicyText(text: string): Generator<void, void> {
-  if (text.length <= POLICY_LIMITS.bytes && !hasMoreTokens(text, POLICY_LIMITS.tokens))
+  if (text.length <= POLICY_LIMITS.bytes && !mayExceedLimits(text, POLICY_LIMITS.tokens))
     yield* parseInSteps(removeByteOrderMarks(text));
 }
 

@@ -2,7 +2,7 @@ import { BoundedMap } from '@xylem/base/bounded-map';
 import { findStrayCharacter, removeByteOrderMarks, isBlankYaml } from '@xylem/base/yaml-characters';
 import type { Policy } from '../rules/types.ts';
 import * as z from 'zod';
-import { hasMoreTokens } from './bounded-yaml.ts';
+import { mayExceedLimits } from './bounded-yaml.ts';
 import { readByEntries } from './policy-text.ts';
 import { MAX_COLLECTED_PROBLEMS, PolicyDocument, mappingToEntries } from './document.ts';
 import type { YamlValue, PolicyProblem } from './document.ts';
@@ -95,7 +95,7 @@ function read(written: string, known: KnownNames | undefined, isNew: boolean): R
   const cached = validPolicies.get(text);
   if (cached !== undefined && (cached.isNew || !isNew)) return accept(cached, known);
   const maxTokens = isNew ? POLICY_LIMITS.tokens : Infinity;
-  const values = hasMoreTokens(text, maxTokens) ? undefined : readByEntries(text);
+  const values = mayExceedLimits(text, maxTokens) ? undefined : readByEntries(text);
   const document = new PolicyDocument(text, maxTokens, values);
   const isYaml = document.problems.length === 0;
   const plain = document.plain();
