@@ -1,10 +1,10 @@
 /** Lists who can reach what, grouped by rule. Nothing here performs I/O. */
 
-export { AccessReportTooLargeError, listAccess } from './report/list-access.ts';
+export { listAccess } from './report/list-access.ts';
 export { describePorts, describeScope } from './report/describe.ts';
 export { listUserAccounts } from './report/members.ts';
 export { intersectPeriods, joinPeriods, overlaps, splitPeriod } from './report/periods.ts';
-export { mergeReportRows } from './report/rows.ts';
+export { countRowEntries, mergeReportRows } from './report/rows.ts';
 export { closesOtherName, listSelectedHosts, selectsHost } from './report/targets.ts';
 export { listUncertainRules } from './report/uncertain-rules.ts';
 export type {

@@ -1,15 +1,16 @@
 import {
-  MAX_CSV_LINES,
+  CsvTooLongError,
   ReportTimeError,
-  countCsvLines,
+  exportReportCsv,
   fetchAccessReport,
-  formatReportCsv,
   readReportTimes,
+  streamAccessReport,
 } from '@xylem/audit/access-report';
-import type { AccessReport } from '@xylem/audit/access-report';
+import type { ReportQuestion, SendReportRequest } from '@xylem/audit/access-report';
 import { escapeUnprintable, isName, parseTargetOrApp } from '@xylem/base';
 import { parseLabelSelector } from '@xylem/policy/labels';
 import { AdminService } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
@@ -75,30 +76,53 @@ async function printReport(terminal: Terminal, self: Command, flags: ReportFlags
   readLabelInput(() => parseLabelSelector(labels));
   const filter = { labels: [...labels], target: readTargetFilter(flags), user: readUserFilter(flags) };
   const question = { ...filter, ...readTimes(flags), maxListed: all || json || csv ? 0 : LISTED };
-  const report = await withRegistry(adminFlags(self), ({ channel, deadlineMs }) =>
-    fetchAccessReport((request) => channel.unary(AdminService.getAccessReport, request, deadlineMs), question),
-  );
-  if (json) {
-    const policyVersions = report.summary.policyVersions.map(Number);
-    terminal.out(formatJsonOutput({ ...report.summary, policyVersions, rows: report.rows }));
-  } else if (csv) {
-    printCsv(terminal, report, summary ? 'summary' : 'nodes');
-  } else {
+  const { notices, isComplete } = await withRegistry(adminFlags(self), async ({ channel, deadlineMs }) => {
+    const send: SendReportRequest = (request) => channel.unary(AdminService.getAccessReport, request, deadlineMs);
+    if (json) return printJson(terminal, send, question);
+    if (csv) return printCsv(terminal, send, question, summary ? 'summary' : 'nodes');
+    const report = await fetchAccessReport(send, question);
     terminal.out(formatReportTables(report, filter));
-  }
+    return report.summary;
+  });
   // The table format already includes the notices, so print them separately only for JSON and CSV.
-  for (const { message } of json || csv ? report.summary.notices : [])
-    terminal.note(`warning: ${escapeUnprintable(message)}\n`);
-  if (!report.summary.isComplete) markPartial('the access history does not cover the whole period');
+  for (const { message } of json || csv ? notices : []) terminal.note(`warning: ${escapeUnprintable(message)}\n`);
+  if (!isComplete) markPartial('the access history does not cover the whole period');
 }
 
-function printCsv(terminal: Terminal, report: AccessReport, detail: 'nodes' | 'summary'): void {
-  const lines = countCsvLines(report, detail);
-  if (lines > MAX_CSV_LINES) {
+/** Prints the summary and its rows as one JSON object, without holding all rows. */
+async function printJson(
+  terminal: Terminal,
+  send: SendReportRequest,
+  question: ReportQuestion,
+): Promise<admin.AccessReportSummary> {
+  const end = ']\n}\n';
+  let [isFirst, hasRows] = [true, false];
+  const printed = await streamAccessReport(send, question, ({ summary, rows }) => {
+    const policyVersions = summary.policyVersions.map(Number);
+    if (isFirst) terminal.out(formatJsonOutput({ ...summary, policyVersions, rows: [] }).slice(0, -end.length));
+    isFirst = false;
+    for (const row of rows) {
+      terminal.out(`${hasRows ? ',' : ''}${`\n${formatJsonOutput(row).trimEnd()}`.replaceAll('\n', '\n    ')}`);
+      hasRows = true;
+    }
+  });
+  terminal.out(hasRows ? `\n  ${end}` : end);
+  return printed;
+}
+
+async function printCsv(
+  terminal: Terminal,
+  send: SendReportRequest,
+  question: ReportQuestion,
+  detail: 'nodes' | 'summary',
+): Promise<admin.AccessReportSummary> {
+  try {
+    return await exportReportCsv(send, question, detail, (text) => terminal.out(text));
+  } catch (error) {
+    if (!(error instanceof CsvTooLongError)) throw error;
     const remedy = `${detail === 'nodes' ? 'add --summary' : 'use --json'}, or select a label, a site or a user`;
-    throw new CommandError(STATUS.usage, `the CSV would have ${lines} lines, more than a spreadsheet holds; ${remedy}`);
+    throw new CommandError(STATUS.usage, `${error.message}; ${remedy}`, { cause: error });
   }
-  for (const text of formatReportCsv(report, detail)) terminal.out(text);
 }
 
 function readUserFilter({ user }: ReportFlags): string {

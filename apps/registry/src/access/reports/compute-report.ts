@@ -2,6 +2,7 @@ import { listFirst, SUPPORT_WINDOW } from '@xylem/base';
 import { isAdmin, requiresMfaToLogIn } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import {
+  countRowEntries,
   joinPeriods,
   listAccess,
   listUncertainRules,
@@ -56,6 +57,8 @@ export interface ComputedReport {
   readonly notices: readonly ReportNotice[];
 }
 
+/** What one version of a user takes besides its groups, in entries of a list. */
+const ENTRIES_PER_USER = 30;
 const MAX_NAMED_RULES = 10;
 const MAX_NAMED_NODES = 50;
 const RESTRICTIONS = [
@@ -70,16 +73,22 @@ const RESTRICTIONS = [
   ],
 ] as const;
 
-/** Computes an access report from the log of fact changes. Yields often, so that the caller can free the event loop. */
+/**
+ * Computes an access report from the log of fact changes. Yields often, so that the caller can free the event loop.
+ *
+ * @param hold Receives the number of list entries that the report holds in memory, whenever it changes. It may throw.
+ */
 export function* computeReport(
   changes: readonly FactChange[],
   question: ReportQuestion,
+  hold: (entries: number) => void,
 ): Generator<void, ComputedReport> {
-  const timeline = yield* buildTimeline(changes, question.period);
+  const timeline = yield* buildTimeline(changes, question.period, question.user);
   const isAsked = (name: string): boolean => name === (question.user ?? name);
-  const versions = timeline.users.filter(({ record }) => isAsked(record.name));
   const sites = timeline.sites.filter(({ leaf }) => leaf === (question.leaf ?? leaf));
-  const rows: (readonly ReportRow[])[] = [];
+  let rows: readonly ReportRow[] = [];
+  let entries = 0;
+  const count = (added: number): void => hold((entries += added));
   const administrators: ComputedReport['administrators'][number][] = [];
   const uncertain = new Set<string>();
   for (const { period, yaml } of timeline.policies) {
@@ -87,9 +96,12 @@ export function* computeReport(
     yield;
     const policy = withUnconfirmedGroups(stored);
     const unconfirmed = new UnconfirmedGroups(stored);
-    const recorded = versions
-      .filter((each) => overlaps(each.period, period))
-      .map((each) => toUser(each, policy, unconfirmed));
+    const recorded: RecordedUser[] = [];
+    for (const version of timeline.users.filter((each) => overlaps(each.period, period))) {
+      const user = toUser(version, policy, unconfirmed);
+      recorded.push(user);
+      yield count(ENTRIES_PER_USER + user.groups.length);
+    }
     const holders = question.hasExternalCa ? listCertificateHolders(policy, timeline, question) : [];
     const users = [...recorded, ...holders.filter(({ name }) => isAsked(name))];
     const approved = yield* listPastApprovals({ policy, period }, recorded, timeline);
@@ -97,21 +109,26 @@ export function* computeReport(
     const routed = new Set(policy.apps?.values().flatMap(({ leaf, options }) => (options?.routes ? [leaf] : [])));
     const needed = timeline.sites.filter(({ leaf }) => leaf === (question.leaf ?? leaf) || routed.has(leaf));
     const state = { period, policy, approved, users, sites: needed.filter((each) => overlaps(each.period, period)) };
-    rows.push(yield* listAccess(state, question), yield* listPublications(state, recorded, question));
-    rows.push(yield* listShares(state, timeline, question));
+    const found = [rows, yield* listAccess(state, question, count), yield* listPublications(state, recorded, question)];
+    found.push(yield* listShares(state, timeline, question));
     // A row for each user and app would dwarf a report on everyone.
-    if (question.user !== undefined) rows.push(yield* listOpenIdApps(state, recorded, timeline, question));
+    if (question.user !== undefined) found.push(yield* listOpenIdApps(state, recorded, timeline, question));
+    // Most rows outlast a version of the policy, so merging after each version frees most of them.
+    rows = yield* mergeReportRows(found.flat());
+    count(countRowEntries(rows) - entries);
     for (const name of yield* listUncertainRules(state, question)) uncertain.add(name);
-    for (const { name, kind, groups, groupsAfterSignOn = groups, period: own } of users)
+    for (const { name, kind, groups, groupsAfterSignOn = groups, period: own } of users) {
       if (isAdmin(policy, name, groupsAfterSignOn))
         administrators.push({ name, kind, period: intersectPeriods(own, period) });
+      yield;
+    }
   }
   administrators.sort((a, b) => (a.name === b.name ? a.period.fromMs - b.period.fromMs : a.name < b.name ? -1 : 1));
   return {
-    rows: yield* mergeReportRows(rows.flat()),
+    rows,
     administrators: joinPeriods(administrators, (a, b) => a.name === b.name && a.kind === b.kind),
     policyVersions: timeline.policies.map(({ version }) => version),
-    notices: listNotices({ ...timeline, sites, users: versions }, question, [...uncertain].sort()),
+    notices: listNotices({ ...timeline, sites }, question, [...uncertain].sort()),
   };
 }
 

@@ -15,8 +15,9 @@ export interface Observation {
   readonly isWhole: boolean;
 }
 
-/** The number of records that are read in one iteration of the event loop. */
-const SLICE = 1_000;
+/** A change of this many records is read at once. A larger one is read in slices of `SLICE_MS`. */
+const MIN_SLICE = 128;
+const SLICE_MS = 10;
 
 /** Derives the current facts from the store mirror, so that writes by registries of any release are noticed. */
 export class CurrentFacts {
@@ -77,9 +78,10 @@ export class CurrentFacts {
     if (!isDeepStrictEqual(networks, this.#networks))
       for (const { key } of this.#mirror.range(INVENTORY_PREFIX)) this.#changed.add(key);
     this.#networks = networks;
-    let left = SLICE;
+    let left = MIN_SLICE;
+    const endMs = performance.now() + SLICE_MS;
     for (const key of this.#changed) {
-      if (left-- === 0) break;
+      if (left-- <= 0 && performance.now() >= endMs) break;
       this.#changed.delete(key);
       for (const [name, value] of readFacts(this.#mirror, key)) {
         const known = this.#values.get(name);

@@ -26,7 +26,7 @@ import type { UserRecord } from '../../store/records/user-record.ts';
 import { USER_STATES_PREFIX, decodeUserState } from '../../store/records/user-state-record.ts';
 import { getServiceAccountId } from '../../store/records/workload-records.ts';
 
-type Mirror = Pick<StoreMirror, 'get' | 'under'>;
+type Mirror = Pick<StoreMirror, 'decode' | 'get' | 'under'>;
 /** An undefined value means that the fact does not exist. */
 export type Fact = readonly [key: string, value: string | undefined];
 
@@ -166,7 +166,7 @@ export function listNetworkRules(mirror: Mirror): readonly Rule[] {
 
 /** A disabled user has no facts. The expiry of a single sign-on is a separate fact, because it changes daily. */
 function readUserFacts(mirror: Mirror, escapedName: string): readonly Fact[] {
-  const stored = decodeUser(mirror.get(`${USERS_PREFIX}${escapedName}`) ?? '');
+  const stored = mirror.decode(`${USERS_PREFIX}${escapedName}`, decodeUser);
   const record = stored?.disabled === false ? stored : undefined;
   // A record may lack the user's creation time, so fall back to the state record. The time distinguishes this user's
   // access requests from those of an earlier user with the same name.
@@ -184,15 +184,19 @@ function describeKind(record: UserRecord): string {
   return record.external === undefined ? 'local' : 'single-sign-on';
 }
 
-/** Rebuilds a user record from the user's facts. Only the fields that access decisions read have real values. */
-export function decodeUserFacts(parts: ReadonlyMap<string, string>): (UserRecord & { kind: string }) | undefined {
-  const fact = decodeUserPart(parts.get('record') ?? '');
-  if (fact === undefined) return undefined;
-  const external = fact.external && {
-    ...fact.external,
-    issuer: '',
-    subject: '',
-    untilMs: Number(parts.get('sign-on') ?? 0),
+/**
+ * Returns a function that rebuilds a user record from the user's facts. Only the fields that access decisions read have
+ * real values. Versions that differ only in their sign-on share their lists.
+ */
+export function createUserFactDecoder(): (
+  parts: ReadonlyMap<string, string>,
+) => (UserRecord & { kind: string }) | undefined {
+  const decoded = new Map<string, ReturnType<typeof decodeUserPart>>();
+  return (parts) => {
+    const fact = decoded.getOrInsertComputed(parts.get('record') ?? '', decodeUserPart);
+    if (fact === undefined) return undefined;
+    const untilMs = Number(parts.get('sign-on') ?? 0);
+    const external = fact.external && { ...fact.external, issuer: '', subject: '', untilMs };
+    return { ...fact, external, sshKeys: [], passkeys: [], disabled: false, changedBy: '', changedAtMs: 0 };
   };
-  return { ...fact, external, sshKeys: [], passkeys: [], disabled: false, changedBy: '', changedAtMs: 0 };
 }

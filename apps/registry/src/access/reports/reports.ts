@@ -1,13 +1,13 @@
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { withDeadline } from '@xylem/net';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import { AccessReportTooLargeError } from '@xylem/policy/report';
 import type { admin } from '@xylem/wire/admin';
 import { accessHistoryKeys } from '../../config/access-history-settings.ts';
 import type { AccessHistorySettings } from '../../config/access-history-settings.ts';
 import { listUnsupportedNodes } from '../policy/listed-nodes.ts';
 import { listRestrictedNodes } from '../../machines/inventory/inventory.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
+import { scaleToHeap } from '../../store/v8-heap.ts';
 import { computeReport } from './compute-report.ts';
 import { HistoryRecorder } from './history-recorder.ts';
 import { readReportInput } from './report-input.ts';
@@ -33,6 +33,8 @@ interface OpenReport {
 }
 
 const MAX_OPEN_REPORTS = 8;
+/** The list entries that all open reports may hold. An entry takes about 10 bytes. */
+const MAX_REPORT_ENTRIES = 7_000_000;
 /** An open report is dropped if no page of it is requested for this long. */
 const IDLE_MS = 30_000;
 /** How long a call waits for the computation. Must be shorter than the root proxies' timeout for the call. */
@@ -53,6 +55,13 @@ export class AccessReports {
   readonly #deps: AccessReportsDeps;
   readonly #recorder: HistoryRecorder;
   readonly #open = new Map<string, OpenReport>();
+  /** The list entries that each open report holds. */
+  readonly #entries = new Map<string, number>();
+  /** One report of each kind is computed at a time, so that a long period delays no report of the present. */
+  readonly #queues: Record<'present' | 'past', Promise<unknown>> = {
+    present: Promise.resolve(),
+    past: Promise.resolve(),
+  };
 
   constructor(deps: AccessReportsDeps) {
     this.#deps = deps;
@@ -111,12 +120,16 @@ export class AccessReports {
         'try again in a minute',
       );
     const closing = new AbortController();
-    const result = this.#compute(input, atMs, isNew, closing.signal).then((report) => ({
-      report,
-      parts: splitRows(report.rows, maxListed),
-    }));
-    // Avoid an unhandled rejection. The next `getPage` call reports the failure.
-    result.catch(() => undefined);
+    const queue = input.period === undefined ? 'present' : 'past';
+    const result = this.#queues[queue].then(async () => {
+      const report = await this.#compute(key, input, atMs, isNew, closing.signal);
+      return { report, parts: splitRows(report.rows, maxListed) };
+    });
+    // The next `getPage` call reports a failure.
+    this.#queues[queue] = result.then(
+      () => undefined,
+      () => this.#entries.delete(key),
+    );
     const open = { result, closing, idle: setTimeout(() => this.#drop(key), IDLE_MS).unref() };
     this.#open.set(key, open);
     return open;
@@ -125,11 +138,18 @@ export class AccessReports {
   #drop(key: string): void {
     const open = this.#open.get(key);
     this.#open.delete(key);
+    this.#entries.delete(key);
     clearTimeout(open?.idle);
     open?.closing.abort();
   }
 
-  async #compute(input: ReportInput, atMs: number, isNew: boolean, signal: AbortSignal): Promise<FinishedReport> {
+  async #compute(
+    key: string,
+    input: ReportInput,
+    atMs: number,
+    isNew: boolean,
+    signal: AbortSignal,
+  ): Promise<FinishedReport> {
     const { store, hasExternalCa } = this.#deps;
     while (this.#recorder.facts.isReading && !signal.aborted) await yieldToEventLoop();
     const { changes, period, historySinceMs, isComplete, notices } =
@@ -138,19 +158,23 @@ export class AccessReports {
         : await readPast(store, this.#recorder, input.period ?? { fromMs: atMs, untilMs: atMs + 1 });
     const restricted = input.period === undefined ? listRestrictedNodes(store.mirror) : [];
     const unsupported = input.period === undefined ? listUnsupportedNodes(store.mirror, input.leaf) : [];
-    try {
-      const question = { ...input, period, hasExternalCa, restricted, unsupported };
-      const report = await runInSlices(computeReport(changes, question), signal);
-      const coverage = { period, isMoment: input.isMoment, historySinceMs, isComplete };
-      return { ...report, ...coverage, notices: [...notices, ...report.notices] };
-    } catch (error) {
-      if (!(error instanceof AccessReportTooLargeError)) throw error;
-      throw new RegistryRequestError(
-        'invalid',
-        'the report is too large',
-        'select a label, a site, a user or a shorter period',
-      );
+    const question = { ...input, period, hasExternalCa, restricted, unsupported };
+    const limit = scaleToHeap(MAX_REPORT_ENTRIES);
+    const steps = computeReport(changes, question, (entries) => this.#hold(key, entries, limit));
+    const report = await runInSlices(steps, signal);
+    const coverage = { period, isMoment: input.isMoment, historySinceMs, isComplete };
+    return { ...report, ...coverage, notices: [...notices, ...report.notices] };
+  }
+
+  #hold(key: string, entries: number, limit: number): void {
+    if (entries > limit) {
+      const remedy = 'select a label, a site, a user or a shorter period, or give the registry more memory';
+      throw new RegistryRequestError('invalid', "the report is too large for the registry's memory", remedy);
     }
+    let total = 0;
+    for (const held of this.#entries.set(key, entries).values()) total += held;
+    if (total > limit)
+      throw new RegistryRequestError('too-many', 'other large access reports are in progress', 'try again in a minute');
   }
 }
 

@@ -1,4 +1,5 @@
 /** Turns facts and their changes into versions of the policy, users, sites and requests. */
+import { escapeUserName } from '@xylem/base';
 import { HostIndex, decodeShares, readPolicy } from '@xylem/policy';
 import type { Policy, Share } from '@xylem/policy';
 import { splitPeriod } from '@xylem/policy/report';
@@ -8,7 +9,7 @@ import type { AccessRequestRecord } from '../../store/records/access-request-rec
 import { decodeLabelRecord } from '../../store/records/label-record.ts';
 import { decodeShareRecord } from '../../store/records/share-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
-import { decodeAgentFact, decodePolicyFact, decodeUserFacts } from './facts.ts';
+import { createUserFactDecoder, decodeAgentFact, decodePolicyFact } from './facts.ts';
 import type { FactChange } from './history-records.ts';
 
 export interface UserVersion {
@@ -40,11 +41,18 @@ export function parsePolicyVersion(yaml: string): Policy {
 /**
  * Builds the history of policies, users, sites and requests during `period`. Yields often, so that the caller can
  * pause the work. `changes` must be in log order.
+ *
+ * @param user If given, the other users are left out.
  */
-export function* buildTimeline(changes: readonly FactChange[], period: Period): Generator<void, Timeline> {
+export function* buildTimeline(
+  changes: readonly FactChange[],
+  period: Period,
+  user?: string,
+): Generator<void, Timeline> {
   const bySubject = new Map<string, FactChange[]>();
   for (const [atMs, key, value] of changes) {
     const subject = key.slice(0, key.lastIndexOf(' '));
+    if (user !== undefined && subject.startsWith('user/') && subject !== `user/${escapeUserName(user)}`) continue;
     bySubject.getOrInsert(subject, []).push([atMs, key.slice(subject.length + 1), value]);
     yield;
   }
@@ -58,6 +66,7 @@ export function* buildTimeline(changes: readonly FactChange[], period: Period): 
   };
   for (const subject of [...bySubject.keys()].sort()) {
     const [kind, name = ''] = subject.split('/');
+    const decodeUser = createUserFactDecoder();
     for (const version of listVersions(bySubject.get(subject) ?? [], period)) {
       const policy = kind === 'policy' ? decodePolicyFact(version.parts.get('text') ?? '') : undefined;
       const request = kind === 'request' ? decodeAccessRequest(version.parts.get('record') ?? '') : undefined;
@@ -66,7 +75,7 @@ export function* buildTimeline(changes: readonly FactChange[], period: Period): 
       const record = kind === 'share' ? decodeShareRecord(version.parts.get('record') ?? '') : undefined;
       for (const share of record ? decodeShares([record]).values() : [])
         timeline.shares.push({ share, period: version.period });
-      if (kind === 'user') timeline.users.push(...toUserVersions(version));
+      if (kind === 'user') timeline.users.push(...toUserVersions(version.period, decodeUser(version.parts)));
       if (kind === 'site') timeline.sites.push(toSite(name, version));
       if (kind === 'openid') timeline.openIdClients.push({ host: name, period: version.period });
       yield;
@@ -93,8 +102,7 @@ function listVersions(changes: readonly FactChange[], whole: Period): readonly V
   return versions;
 }
 
-function toUserVersions({ period: whole, parts }: Version): readonly UserVersion[] {
-  const record = decodeUserFacts(parts);
+function toUserVersions(whole: Period, record: UserVersion['record'] | undefined): readonly UserVersion[] {
   if (record === undefined) return [];
   const signOn = { fromMs: 0, untilMs: record.external?.untilMs ?? 0 };
   return splitPeriod(whole, [signOn]).map((period) => ({ period, record }));

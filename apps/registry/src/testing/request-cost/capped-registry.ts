@@ -24,12 +24,14 @@ export interface CappedRegistry {
   readonly dataDir: string;
   /** The internal errors that the registry has logged. */
   readonly errors: readonly string[];
+  stop(): Promise<void>;
   collectGarbage(): Promise<void>;
   measure(work: () => Promise<unknown>): Promise<Cost>;
 }
 
-export async function startCappedRegistry(t: TestContext): Promise<CappedRegistry> {
-  const dataDir = await createTempDir(t);
+/** @param earlierDir The data directory of a registry that has stopped. */
+export async function startCappedRegistry(t: TestContext, earlierDir?: string): Promise<CappedRegistry> {
+  const dataDir = earlierDir ?? (await createTempDir(t));
   // These are the heap sizes that Node chooses in a container with that much memory.
   const node = [
     `--max-old-space-size=${MEMORY_CAP_MB / 2}`,
@@ -75,5 +77,9 @@ export async function startCappedRegistry(t: TestContext): Promise<CappedRegistr
     const peakMegabytes = readPeak();
     return { megabytes: peakMegabytes - before, peakMegabytes, cpuMs: readCpu() - cpuBefore };
   };
-  return { port, enrolPort, dataDir, errors, collectGarbage, measure };
+  const stop = async (): Promise<void> => {
+    child.kill('SIGKILL');
+    await once(child, 'close');
+  };
+  return { port, enrolPort, dataDir, errors, stop, collectGarbage, measure };
 }

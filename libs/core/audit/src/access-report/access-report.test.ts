@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { admin } from '@xylem/wire/admin';
-import { countCsvLines, formatReportCsv } from './csv.ts';
+import { CsvTooLongError, countCsvLines, exportReportCsv, formatReportCsv } from './csv.ts';
 import { fetchAccessReport } from './fetch-report.ts';
 import { readReportTimes } from './times.ts';
 
@@ -13,7 +13,8 @@ const summary = admin.AccessReportSummary.fromPartial({
 });
 
 function toRecords(row: object, detail: 'nodes' | 'summary'): Record<string, string>[] {
-  const report = { summary, rows: [admin.AccessReportRow.fromPartial(row)] };
+  const { users, targets, ...rest } = admin.AccessReportRow.fromPartial(row);
+  const report = { summary, rows: [{ ...rest, users, targets, userCount: users.length, targetCount: targets.length }] };
   const [header, ...lines] = [...formatReportCsv(report, detail)].join('').trimEnd().split('\r\n');
   assert.equal(lines.length, countCsvLines(report, detail));
   return lines.map((line) => {
@@ -76,6 +77,23 @@ test('waits for a report that is being computed, and joins the parts of a long r
       ({ users, targets, targetCount }) => `${users[0].name} ${targets.map(({ site }) => site).join()} ${targetCount}`,
     ),
     ['bob a,b 2', 'eve c 1'],
+  );
+});
+
+test('a CSV of several pages has one header, and is refused before its first line if it is too long', async () => {
+  const row = (name: string, targetCount: number) => ({ users: [{ name }], userCount: 1, targets: [{}], targetCount });
+  const written: string[] = [];
+  const run = (nodes: number) => {
+    const pages = [{ summary, rows: [row('bob', 1)], nextPageToken: '1' }, { rows: [row('eve', nodes)] }];
+    const send = async ({ pageToken }) => admin.GetAccessReportResponse.fromPartial(pages[Number(pageToken)]);
+    return exportReportCsv(send, admin.GetAccessReportRequest.fromPartial({}), 'nodes', (text) => written.push(text));
+  };
+  await assert.rejects(run(1_000_000), CsvTooLongError);
+  assert.deepEqual(written, []);
+  await run(1);
+  assert.deepEqual(
+    written.map((line) => line.split(',')[2]),
+    ['user', '"bob"', '"eve"'],
   );
 });
 

@@ -1,10 +1,11 @@
 import type { admin } from '@xylem/wire/admin';
 import { formatCsvCells } from '../csv.ts';
-import type { AccessReport } from './fetch-report.ts';
+import { fetchAccessReport, streamAccessReport } from './fetch-report.ts';
+import type { AccessReport, ReportQuestion, SendReportRequest } from './fetch-report.ts';
 import { describeAccounts, describeConditions, describeReportPorts } from './wording.ts';
 
 /** Excel and LibreOffice load at most 1,048,576 rows and drop the rest. */
-export const MAX_CSV_LINES = 1_000_000;
+const MAX_CSV_LINES = 1_000_000;
 
 /**
  * `nodes` has a line for each combination of rule, user and node. `summary` has a line for each combination of rule and
@@ -18,9 +19,39 @@ const TARGET_COLUMNS = { nodes: 'site,node', summary: 'node_count' } as const;
 const RULE_COLUMNS =
   'scope,ports,kubernetes_groups,conditions,expires,request,approved_by,reason,approvers,max_duration,published_at,notices,database_roles,databases';
 
+export class CsvTooLongError extends Error {}
+
+/**
+ * Fetches a report, and passes it to `write` as CSV while its pages arrive. Rejects with a CsvTooLongError before it
+ * writes anything.
+ */
+export async function exportReportCsv(
+  send: SendReportRequest,
+  question: Omit<ReportQuestion, 'maxListed'>,
+  detail: CsvDetail,
+  write: (text: string) => void,
+): Promise<admin.AccessReportSummary> {
+  let isFirst = true;
+  return streamAccessReport(send, { ...question, maxListed: 0 }, async (part, isLast) => {
+    if (isFirst) {
+      const counted = isLast ? part : await fetchAccessReport(send, { ...question, maxListed: 1 });
+      const lines = countCsvLines(counted, detail);
+      if (lines > MAX_CSV_LINES)
+        throw new CsvTooLongError(
+          `the CSV would have ${lines.toLocaleString('en')} lines, more than a spreadsheet holds`,
+        );
+    }
+    const batches = formatReportCsv(part, detail);
+    // The first batch is the header.
+    if (!isFirst) batches.next();
+    for (const text of batches) write(text);
+    isFirst = false;
+  });
+}
+
 /** Returns the number of lines below the header. */
 export function countCsvLines({ rows }: AccessReport, detail: CsvDetail): number {
-  return rows.reduce((sum, { users, targets }) => sum + users.length * (detail === 'nodes' ? targets.length : 1), 0);
+  return rows.reduce((sum, { userCount, targetCount }) => sum + userCount * (detail === 'nodes' ? targetCount : 1), 0);
 }
 
 /**

@@ -6,20 +6,39 @@ export interface AccessReport {
   readonly rows: readonly admin.AccessReportRow[];
 }
 
-/** Fetches every page of a report. */
-export async function fetchAccessReport(
-  send: (request: admin.GetAccessReportRequest) => Promise<admin.GetAccessReportResponse>,
-  question: Omit<admin.GetAccessReportRequest, 'pageSize' | 'pageToken'>,
-): Promise<AccessReport> {
-  const pages = await fetchAllPages((page) => send({ ...question, ...page }));
-  const summary = pages.find((page) => page.summary !== undefined)?.summary;
+export type SendReportRequest = (request: admin.GetAccessReportRequest) => Promise<admin.GetAccessReportResponse>;
+export type ReportQuestion = Omit<admin.GetAccessReportRequest, 'pageSize' | 'pageToken'>;
+
+/** Fetches a whole report into memory. */
+export async function fetchAccessReport(send: SendReportRequest, question: ReportQuestion): Promise<AccessReport> {
+  const rows: admin.AccessReportRow[] = [];
+  const summary = await streamAccessReport(send, question, (part) => void rows.push(...part.rows));
+  return { summary, rows };
+}
+
+/** Passes a report to `receive` in one or more parts, as its pages arrive. No row is divided between two parts. */
+export async function streamAccessReport(
+  send: SendReportRequest,
+  question: ReportQuestion,
+  receive: (part: AccessReport, isLast: boolean) => void | Promise<void>,
+): Promise<admin.AccessReportSummary> {
+  let summary: admin.AccessReportSummary | undefined;
+  let unfinished: readonly admin.AccessReportRow[] = [];
+  await fetchAllPages(async (request) => {
+    const { nextPageToken, ...page } = await send({ ...question, ...request });
+    summary ??= page.summary;
+    const rows = question.maxListed === 0 ? joinParts([...unfinished, ...page.rows]) : [...page.rows];
+    // The next page may continue the last row.
+    unfinished = question.maxListed === 0 && nextPageToken !== '' ? rows.splice(-1) : [];
+    if (summary !== undefined) await receive({ summary, rows }, nextPageToken === '');
+    return { nextPageToken };
+  });
   if (summary === undefined) throw new Error('the registry returned an access report without a summary');
-  const rows = pages.flatMap((page) => page.rows);
-  return { summary, rows: question.maxListed === 0 ? joinParts(rows) : rows };
+  return summary;
 }
 
 /** Merges adjacent rows that differ only in their targets, to reassemble a long row that the registry split. */
-function joinParts(parts: readonly admin.AccessReportRow[]): readonly admin.AccessReportRow[] {
+function joinParts(parts: readonly admin.AccessReportRow[]): admin.AccessReportRow[] {
   const rows: admin.AccessReportRow[] = [];
   let lastKey = '';
   for (const part of parts) {

@@ -27,7 +27,11 @@ function finish<Result>(steps: Generator<void, Result>): Result {
 }
 
 function report(state: ReportState, filter: ReportFilter = {}): readonly ReportRow[] {
-  return finish(mergeReportRows(finish(listAccess(state, filter))));
+  return expand(finish(mergeReportRows(finish(listAccess(state, filter)))));
+}
+
+function expand(rows) {
+  return rows.map((row) => ({ ...row, users: row.users.slice() }));
 }
 
 const during = ({ fromMs, untilMs }: Period, atMs: number): boolean => fromMs <= atMs && atMs < untilMs;
@@ -250,5 +254,5 @@ test('a policy change that does not concern a rule leaves its row whole', () => 
   const halves = [0, 2].flatMap((fromMs) =>
     finish(listAccess({ ...state, period: { fromMs, untilMs: fromMs + 2 } }, {})),
   );
-  assert.deepEqual(finish(mergeReportRows(halves)), report(state));
+  assert.deepEqual(expand(finish(mergeReportRows(halves))), report(state));
 });

@@ -3,51 +3,59 @@
  * pair of groups, so the cost does not grow with the number of users times the number of hosts.
  */
 import type { Rule } from '../rules/types.ts';
-import { listRuleAccounts, RuleMembers, toRowUser } from './members.ts';
-import type { IndexedUser } from './members.ts';
-import { intersectPeriods, joinPeriods, overlaps, periodKey } from './periods.ts';
+import { listRuleAccounts } from './members.ts';
+import { intersectPeriods, joinPeriods, periodKey } from './periods.ts';
+import { RuleMembers, mergePositions } from './rule-members.ts';
+import type { Positions } from './rule-members.ts';
 import { TargetGrouper } from './targets.ts';
 import type { TargetGroup, TimedRule } from './targets.ts';
-import { appliesTo, findTerms } from './terms.ts';
+import { findTerms } from './terms.ts';
 import type { Terms } from './terms.ts';
-import type { ReportFilter, ReportRow, ReportState, RowTarget } from './types.ts';
-
-/** Maximum number of users and targets in all rows together, which bounds memory. */
-const MAX_REPORT_ENTRIES = 5_000_000;
-
-export class AccessReportTooLargeError extends Error {}
+import type { ReportFilter, ReportRow, ReportState, RowTarget, RowUsers } from './types.ts';
 
 interface OpenRow {
   readonly source: TimedRule;
   readonly terms: Terms;
-  readonly users: readonly IndexedUser[];
+  readonly users: RowUsers;
   readonly targets: (readonly RowTarget[])[];
 }
 
+/** What a row takes besides its lists, in entries of a list. */
+export const ENTRIES_PER_ROW = 60;
+
 /**
  * Returns the rows for one policy, in no particular order. It yields after each small step, so that the caller can let
- * other work run. Throws an AccessReportTooLargeError.
+ * other work run.
+ *
+ * @param count Receives the number of list entries that each step holds in memory. It may throw to end the work.
  */
-export function* listAccess(state: ReportState, filter: ReportFilter): Generator<void, readonly ReportRow[]> {
-  let entries = 0;
-  const count = (added: number): void => {
-    entries += added;
-    if (entries > MAX_REPORT_ENTRIES) throw new AccessReportTooLargeError();
-  };
-  const members = new RuleMembers(state.policy, state.users);
+export function* listAccess(
+  state: ReportState,
+  filter: ReportFilter,
+  count: (entries: number) => void = () => undefined,
+): Generator<void, readonly ReportRow[]> {
+  const members = new RuleMembers(state.policy, count);
+  yield* members.index(state.users);
   const grouper = new TargetGrouper(state, filter, (rule) => members.hasAny(rule));
   for (const site of state.sites) yield count(grouper.add(site));
   const rows: ReportRow[] = [];
   for (const groups of Map.groupBy(grouper.groups, ({ allowing }) => identifySource(allowing.source)).values()) {
-    const open = new Map<string, OpenRow>();
+    const open = new Map<RowUsers, Map<string, OpenRow>>();
     for (const group of groups) {
+      const { source } = group.allowing;
       const byPeriod = [...Map.groupBy(group.targets, ({ period }) => periodKey(period)).values()];
-      for (const { terms, users } of yield* groupUsers(group, members)) {
-        for (const targets of byPeriod)
-          yield count(addToRow(open, { source: group.allowing.source, terms, users }, targets));
+      for (const { terms, positions } of yield* groupUsers(group, members)) {
+        for (const targets of byPeriod) {
+          const period = intersectPeriods(terms.period, targets[0]?.period ?? terms.period);
+          const users = members.list(source.rule, positions, period);
+          if (users.length === 0) continue;
+          const byTerms = open.getOrInsertComputed(users, () => new Map<string, OpenRow>());
+          const row = byTerms.getOrInsert(describeTerms(terms), { source, terms, users, targets: [] });
+          yield count(targets.length + (row.targets.push(targets) === 1 ? ENTRIES_PER_ROW : 0));
+        }
       }
     }
-    for (const row of open.values()) yield void rows.push(closeRow(row));
+    for (const row of open.values().flatMap((byTerms) => byTerms.values())) yield void rows.push(closeRow(row));
   }
   return rows;
 }
@@ -64,77 +72,23 @@ function identifySource({ rule, request }: TimedRule): Rule | string {
 function* groupUsers(
   group: TargetGroup,
   members: RuleMembers,
-): Generator<void, readonly Pick<OpenRow, 'terms' | 'users'>[]> {
-  const rules = [group.allowing, ...group.restricting].map(({ source }) => source.rule);
-  const sets = rules.map((rule) => members.of(rule));
-  const decided = new Map<string, readonly IndexedUser[][]>();
-  const byTerms = new Map<string, { readonly terms: Terms; readonly users: IndexedUser[] }>();
-  const findUsers = (terms: Terms): IndexedUser[] => {
-    const key = `${periodKey(terms.period)} ${terms.key}`;
-    return byTerms.getOrInsertComputed(key, () => ({ terms, users: [] })).users;
-  };
-  for (const member of members.of(group.allowing.source.rule)) {
-    const key = describeMatches(member, rules, sets);
-    let lists = decided.get(key);
-    if (lists === undefined) {
-      lists = findTerms(group, member).map(findUsers);
-      yield void decided.set(key, lists);
-    }
-    for (const list of lists) list.push(member);
+): Generator<void, readonly { readonly terms: Terms; readonly positions: Positions }[]> {
+  const restricting = group.restricting.map(({ source }) => source.rule);
+  const byTerms = new Map<string, { readonly terms: Terms; readonly lists: Positions[] }>();
+  for (const { example, positions } of yield* members.classify(group.allowing.source.rule, restricting)) {
+    for (const terms of findTerms(group, members.resolve(example)))
+      byTerms.getOrInsert(describeTerms(terms), { terms, lists: [] }).lists.push(positions);
+    yield;
   }
-  return [...byTerms.values()];
+  return [...byTerms.values()].map(({ terms, lists }) => ({ terms, positions: mergePositions(lists) }));
 }
 
-/** Returns a cache key that is the same for all users whom the rules treat identically. */
-function describeMatches(
-  member: IndexedUser,
-  rules: readonly Rule[],
-  sets: readonly ReadonlySet<IndexedUser>[],
-): string {
-  const { principals, beforeSignOn, needsMfaToLogIn } = member;
-  let key = needsMfaToLogIn ? 'm' : '';
-  for (let index = 0; index < rules.length; index += 1) {
-    const rule = rules[index];
-    if (rule === undefined || sets[index]?.has(member) !== true) continue;
-    key += ` ${index}`;
-    if (beforeSignOn !== undefined) key += `${appliesTo(rule, principals)}${appliesTo(rule, beforeSignOn)}`;
-  }
-  return key;
-}
-
-/**
- * Adds targets that share a period to the row for the users who existed in that period. Returns the number of users and
- * targets added.
- */
-function addToRow(
-  rows: Map<string, OpenRow>,
-  { source, terms, users: candidates }: Omit<OpenRow, 'targets'>,
-  targets: readonly RowTarget[],
-): number {
-  const period = intersectPeriods(terms.period, targets[0]?.period ?? terms.period);
-  const users = candidates.filter(({ user }) => overlaps(user.period, period));
-  if (users.length === 0) return 0;
-  const key = `${periodKey(terms.period)} ${terms.key} ${describeRuns(users)}`;
-  const row = rows.get(key);
-  if (row === undefined) rows.set(key, { source, terms, users, targets: [targets] });
-  else row.targets.push(targets);
-  return targets.length + (row === undefined ? users.length : 0);
-}
-
-/** Builds a compact key for a sorted list of users by run-length encoding their indexes. */
-function describeRuns(users: readonly IndexedUser[]): string {
-  let text = '';
-  let last = -2;
-  for (const { index } of users) {
-    if (index !== last + 1) text += `${last},${index}-`;
-    last = index;
-  }
-  return `${text}${last}`;
+function describeTerms({ period, key }: Terms): string {
+  return `${periodKey(period)} ${key}`;
 }
 
 function closeRow({ source: { rule, request }, terms, users, targets }: OpenRow): ReportRow {
   const { period, ports, conditions, exceptions, app } = terms;
-  const listed = users.map((member) => toRowUser(member, rule));
   return {
     kind: rule.requestable === undefined ? (rule.untilMs === undefined ? 'standing' : 'temporary') : 'requestable',
     period,
@@ -144,10 +98,7 @@ function closeRow({ source: { rule, request }, terms, users, targets }: OpenRow)
     ports,
     conditions,
     exceptions,
-    users: joinPeriods(
-      listed,
-      (a, b) => JSON.stringify({ ...a, period: undefined }) === JSON.stringify({ ...b, period: undefined }),
-    ),
+    users,
     targets: joinPeriods(targets.flat().sort(compareTargets), (a, b) => a.leaf === b.leaf && a.host === b.host),
   };
 }

@@ -45,7 +45,9 @@ function run(list, filter, site = {}) {
 
 const report = (filter, site) =>
   run(listAccess, filter, site)
-    .flatMap(({ users, targets }) => users.flatMap(({ name }) => targets.map((target) => `${name} ${target.host}`)))
+    .flatMap(({ users, targets }) =>
+      users.slice().flatMap(({ name }) => targets.map((target) => `${name} ${target.host}`)),
+    )
     .sort();
 
 test('the report of a node has everyone who reaches it by an address, a DNS name or another node', () => {

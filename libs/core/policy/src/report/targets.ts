@@ -82,6 +82,9 @@ export function listSelectedHosts(filter: ReportFilter, site: ReportSite): reado
   return [...named, ...new Map(others.map((host) => [JSON.stringify(host), host])).values()];
 }
 
+/** What a group takes besides its targets, in entries of a list. */
+const ENTRIES_PER_GROUP = 20;
+
 export class TargetGrouper {
   readonly #rules: readonly TimedRule[];
   readonly #policy: Policy;
@@ -206,13 +209,14 @@ export class TargetGrouper {
     const key = `${isCluster} ${port} ${app} ${restricting.map((each) => each.key).join(' ')}`;
     const groups = this.#groups.getOrInsertComputed(key, () => new Map<string, TargetGroup>());
     const matching = allowingRules.filter((each) => each !== undefined);
+    const known = groups.size;
     for (const allowing of matching) {
       const group = groups.get(allowing.key);
       if (group === undefined)
         groups.set(allowing.key, { allowing, restricting, isCluster, port, app, targets: [target] });
       else group.targets.push(target);
     }
-    return matching.length;
+    return matching.length + (groups.size - known) * ENTRIES_PER_GROUP + (known === 0 ? restricting.length : 0);
   }
 }
 

@@ -90,6 +90,12 @@ export interface RowUser extends Pick<ReportUser, 'name' | 'kind' | 'period'> {
   readonly ownAccounts: readonly string[];
 }
 
+/** A list that may create its entries only when they are read. */
+export interface RowUsers {
+  readonly length: number;
+  slice(start?: number, end?: number): readonly RowUser[];
+}
+
 export interface RowTarget {
   readonly period: Period;
   readonly leaf: string;
@@ -118,6 +124,6 @@ export interface ReportRow {
   readonly conditions: readonly AccessCondition[];
   /** Where a target is a pattern, the parts of it that deny rules exclude. */
   readonly exceptions: readonly string[];
-  readonly users: readonly RowUser[];
+  readonly users: RowUsers;
   readonly targets: readonly RowTarget[];
 }

@@ -209,7 +209,13 @@ test('a report lists who has only an app, and leaves out a closed port', () => {
     const steps = listAccess({ period, policy, approved: [], users, sites }, { leaf: 'home', node: 'web', port });
     for (let step = steps.next(); ; step = steps.next())
       if (step.done === true)
-        return step.value.map((row) => `${row.users.map(({ name }) => name).join()} ${row.app ?? 'port'}`);
+        return step.value.map(
+          (row) =>
+            `${row.users
+              .slice()
+              .map(({ name }) => name)
+              .join()} ${row.app ?? 'port'}`,
+        );
   };
   assert.deepEqual(report(80).sort(), [
     'alice port',

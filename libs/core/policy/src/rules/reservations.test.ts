@@ -71,7 +71,7 @@ test('a distributed policy names every app of a closed port, in a size that is l
   const rules = hosts.slice(0, 50).map((host) => ({ ...DENY, apps: [host] }));
   const sent = encodeDistributedPolicy(read(rules, Object.fromEntries(hosts.map((host) => [host, 'web.home:80']))));
   const named = decodeDistributedPolicy(sent).rules.flatMap(listRuleApps);
-  assert.deepEqual(new Set(named.map(({ host }) => host)), new Set(hosts));
+  assert.deepEqual(new Set(named.slice().map(({ host }) => host)), new Set(hosts));
   assert.ok(named.length < 200, String(named.length));
 });
 
@@ -102,7 +102,10 @@ test("a report shows the port's other names as closed, and the other apps in the
     return step.value
       .map(({ users: named, targets, app, period: { fromMs, untilMs } }) => {
         const when = fromMs === UNTIL_MS ? 'afterwards' : untilMs === UNTIL_MS ? 'meanwhile' : 'always';
-        return `${named.map(({ name }) => name).join()} ${app ?? targets.map((each) => each.host).join()} ${when}`;
+        return `${named
+          .slice()
+          .map(({ name }) => name)
+          .join()} ${app ?? targets.map((each) => each.host).join()} ${when}`;
       })
       .sort();
   };
