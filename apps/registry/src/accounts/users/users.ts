@@ -12,6 +12,7 @@ import { requireValidUser } from './callers.ts';
 import { readSshKeys } from './ssh-key.ts';
 import { describeEffect, describeUserChange, summarizeUserChange } from './user-change.ts';
 import { applyUserEdit, checkMayHavePassword, editEmail } from './user-edit.ts';
+import { findUserExcess, measureUsers } from './user-capacity.ts';
 import type { UserEdit } from './user-edit.ts';
 import { beginUserTransaction } from './user-transaction.ts';
 import type { UserRevocation, UserTransaction, UserView } from './user-transaction.ts';
@@ -380,6 +381,7 @@ export class UserStore {
       const read = await this.read(name);
       const { record, steps, revocation, entry: given } = decide(read);
       if (read.record === undefined && !inherits) await this.#deps.checkNewName?.(name);
+      this.#checkCapacity(read.record, record);
       const withdrawals = describeWithdrawals(read.record, record, revocation !== undefined);
       const entry = given && {
         change: describeUserChange(record),
@@ -390,6 +392,16 @@ export class UserStore {
       const plan = mergeTransactions(read.plan(record, revocation), { compares: [], steps });
       return (await commitAudited(this.#deps, plan, entry)) ? record : undefined;
     });
+  }
+
+  /** `xylem apply` checks its whole plan instead. */
+  #checkCapacity(before: UserRecord | undefined, after: UserRecord): void {
+    const { store, isPartOfPlan } = this.#deps;
+    const isAddition = before === undefined || (!after.disabled && after.groups.length > before.groups.length);
+    if (!isAddition || isPartOfPlan === true) return;
+    const held = measureUsers(store.mirror.decodeUnder(USERS_PREFIX, decodeUser));
+    const excess = findUserExcess(held, measureUsers([after]) - measureUsers([before]));
+    if (excess !== undefined) throw excess;
   }
 
   #listAccessChanges(before: UserRecord | undefined, after: UserRecord | undefined): readonly string[] {
