@@ -18,13 +18,13 @@ import { RecordError } from '../store/registry-store.ts';
 import type { RecordDecoder } from '../store/registry-store.ts';
 import { KEYED_HOSTS_PREFIX, decodeKeyedHosts, listKeyedHosts } from '../accounts/users/keyed-hosts.ts';
 import { decodeUser, extractSshKey } from '../store/records/user-record.ts';
-import type { UserRecord } from '../store/records/user-record.ts';
+import type { PublicationRecord, UserRecord } from '../store/records/user-record.ts';
 import { decodeUserState, userStateKey } from '../store/records/user-state-record.ts';
 import { viewUser } from '../accounts/users/user-transaction.ts';
 import type { UserView } from '../accounts/users/user-transaction.ts';
 import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule, getServiceAccountId } from '../store/records/workload-records.ts';
 import type { WorkloadRuleRecord } from '../store/records/workload-records.ts';
-import { createPacer } from '../store/pacer.ts';
+import { createPacer, mapPaced } from '../store/pacer.ts';
 import { sortUnique } from './resource.ts';
 import type { Resource, UserResource, WorkloadRuleResource } from './resource.ts';
 import { CLIENT_OWNERS_PREFIX, OWNERS_PREFIX, decodeOwner, getResourceId } from '../store/records/apply-records.ts';
@@ -64,22 +64,19 @@ interface Records {
 /** Rejects with a RecordError if a record is invalid, because leaving it out would hide a resource. */
 export async function readDeployment(snapshot: StoreSnapshot): Promise<Deployment> {
   const pace = createPacer();
-  const list = <Record>(prefix: string, decode: RecordDecoder<Record>): Record[] =>
-    [...snapshot.entries(prefix)].map(([key, text]) => decode(text) ?? failAt(key));
-  const owners = new Map(
-    [OWNERS_PREFIX, CLIENT_OWNERS_PREFIX]
-      .flatMap((prefix) => list(prefix, decodeOwner))
-      .map((record) => [getResourceId(record), record]),
-  );
+  const list = <Record>(prefix: string, decode: RecordDecoder<Record>): Promise<Record[]> =>
+    mapPaced(snapshot.entries(prefix), ([key, text]) => decode(text) ?? failAt(key));
+  const owned = [...(await list(OWNERS_PREFIX, decodeOwner)), ...(await list(CLIENT_OWNERS_PREFIX, decodeOwner))];
+  const owners = new Map(owned.map((record) => [getResourceId(record), record]));
   const resources = new Map<string, DeployedResource>();
   const add = (resource: Resource, instance = '', isImplicit = false): void => {
     const id = getResourceId(resource);
     const ownership = owners.get(id)?.instance === instance ? owners.get(id) : undefined;
     resources.set(id, { resource, instance, ownership, isImplicit: isImplicit && ownership === undefined });
   };
-  const [policy] = list(POLICY_KEY, decodePolicyRecord);
+  const [policy] = await list(POLICY_KEY, decodePolicyRecord);
   if (policy !== undefined) add({ kind: 'Policy', name: 'policy', text: policy.yaml });
-  const clients = list(OPENID_CLIENTS_PREFIX, decodeOpenIdClient);
+  const clients = await list(OPENID_CLIENTS_PREFIX, decodeOpenIdClient);
   const hasApp = clients.length === 0 ? undefined : createAppTest(resources.get('Policy/policy')?.resource);
   // The client of a removed app may have been left behind. The next change of the policy deletes that client.
   for (const client of clients) {
@@ -89,9 +86,9 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
   }
   const users = new Map<string, UserRecord>();
   const publications = [];
-  const keyedHosts = new Set(list(KEYED_HOSTS_PREFIX, decodeKeyedHosts).flat());
-  for (const [key, text] of snapshot.entries(USERS_PREFIX)) {
-    const stored = decodeUser(text);
+  const keyedHosts = new Set((await list(KEYED_HOSTS_PREFIX, decodeKeyedHosts)).flat());
+  for (const key of snapshot.entries(USERS_PREFIX).keys()) {
+    const stored = snapshot.decode(key, decodeUser);
     // Use the raw record here, because `viewStoredUser` omits revoked publications that are still stored.
     for (const host of listKeyedHosts(stored)) keyedHosts.add(host);
     const { record = failAt(key), state } = viewStoredUser(snapshot, stored);
@@ -100,31 +97,18 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
     if (!record.disabled) publications.push(...record.published.map((one) => ({ ...one, record, id: state?.id })));
     await pace();
   }
-  for (const rule of list(WORKLOAD_RULES_PREFIX, decodeWorkloadRule)) add(describeRule(rule), String(rule.createdAtMs));
-  for (const { leaf, labels, nodes } of list(LABELS_PREFIX, decodeLabelRecord).map(encodeSiteLabels))
+  for (const rule of await list(WORKLOAD_RULES_PREFIX, decodeWorkloadRule))
+    add(describeRule(rule), String(rule.createdAtMs));
+  for (const { leaf, labels, nodes } of await mapPaced(await list(LABELS_PREFIX, decodeLabelRecord), encodeSiteLabels))
     add({ kind: 'Labels', name: leaf, labels, nodes });
   // Of two publications at one port or host name, the older one is served.
-  for (const one of publications.sort((a, b) => b.sinceMs - a.sinceMs)) {
-    const keys = one.keys && { keys: one.keys.map(({ name }) => name).sort() };
-    add(
-      {
-        kind: 'Publication',
-        name: one.at,
-        user: one.record.name,
-        to: formatTarget(one),
-        ...keys,
-        ...(one.passthrough && { passthrough: true }),
-        ...(one.sources && { sources: one.sources }),
-        ...(one.untilMs && { untilMs: one.untilMs }),
-      },
-      one.id,
-    );
-  }
+  for (const one of publications.sort((a, b) => b.sinceMs - a.sinceMs))
+    add(describePublication(one, one.record), one.id);
   const sorted = new Map([...resources].sort(([a], [b]) => (a < b ? -1 : 1)));
   const orphans = [...owners].flatMap(([id, record]) => (resources.get(id)?.ownership === undefined ? record : []));
   const inactiveNames = listInactiveNames(
-    list(SCIM_USERS_PREFIX, decodeScimUser),
-    list(SCIM_DELETED_USERS_PREFIX, decodeDeletedUser),
+    await list(SCIM_USERS_PREFIX, decodeScimUser),
+    await list(SCIM_DELETED_USERS_PREFIX, decodeDeletedUser),
   );
   return {
     resources: sorted,
@@ -132,7 +116,7 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
     inactiveNames,
     keyedHosts,
     orphans,
-    revision: computeRevision(sorted, policy?.version),
+    revision: await computeRevision(sorted, policy?.version),
   };
 }
 
@@ -185,6 +169,19 @@ function describeUser(record: UserRecord): UserResource {
   return { kind, name, groups: sortUnique(groups), logins, ...(email && { email }), sshKeys, disabled };
 }
 
+function describePublication(one: PublicationRecord, { name: user }: UserRecord): Resource {
+  return {
+    kind: 'Publication',
+    name: one.at,
+    user,
+    to: formatTarget(one),
+    ...(one.keys && { keys: one.keys.map(({ name }) => name).sort() }),
+    ...(one.passthrough && { passthrough: true }),
+    ...(one.sources && { sources: one.sources }),
+    ...(one.untilMs && { untilMs: one.untilMs }),
+  };
+}
+
 function describeRule(record: WorkloadRuleRecord): WorkloadRuleResource {
   const { createdAtMs: _, ...rule } = record;
   return { kind: 'WorkloadRule', ...rule };
@@ -199,15 +196,19 @@ function isImplicitUser(record: UserRecord): boolean {
 }
 
 /** Auditors see the revision, so the policy's version stands in for the values that are hidden from them. */
-function computeRevision(resources: ReadonlyMap<string, DeployedResource>, policyVersion: number | undefined): string {
+async function computeRevision(
+  resources: ReadonlyMap<string, DeployedResource>,
+  policyVersion: number | undefined,
+): Promise<string> {
   const hide = (resource: Resource): object => {
     if (resource.kind !== 'Policy') return resource;
     const text = redactPolicyText(resource.text);
     return text === resource.text ? resource : { ...resource, text, policyVersion };
   };
   const hash = createHash('sha256');
-  for (const { resource, instance, ownership, isImplicit } of resources.values())
+  await mapPaced(resources.values(), ({ resource, instance, ownership, isImplicit }) => {
     if (!isImplicit) hash.update(JSON.stringify([hide(resource), instance, ownership?.owner]));
+  });
   return hash.digest('hex').slice(0, 16);
 }
 

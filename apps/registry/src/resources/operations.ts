@@ -6,7 +6,13 @@ import { MAX_MESSAGE_BYTES } from '../config/request-sizes.ts';
 import { readPage } from '../store/paging.ts';
 import { ADMIN_PREFIX } from '../certificates/ca/own-identity.ts';
 import { choosePolicyView } from '../access/policy/policy-view.ts';
-import { CLIENT_OWNERS_PREFIX, OWNERS_PREFIX, decodeOwner, getResourceId } from '../store/records/apply-records.ts';
+import {
+  CLIENT_OWNERS_PREFIX,
+  OWNERS_PREFIX,
+  decodeOwner,
+  getResourceId,
+  ownerKey,
+} from '../store/records/apply-records.ts';
 import type { OwnerRecord } from '../store/records/apply-records.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { ActivePolicy } from '../access/policy/active-policy.ts';
@@ -67,15 +73,24 @@ export const RESOURCE_OPERATIONS: readonly Operation<Services>[] = [
         (kind === '' || kind === record.kind || getResourceId(record).startsWith(`${kind}/`)) &&
         (name === '' || name === record.name) &&
         resources.isCurrent(record);
-      const page = await readPage(
-        { store: joinOwners(store), prefix: OWNERS_PREFIX, decode: decodeOwner, filter },
-        request,
-      );
+      const source = kind === '' || name === '' ? joinOwners(store) : selectOwner(store, kind, name);
+      const page = await readPage({ store: source, prefix: OWNERS_PREFIX, decode: decodeOwner, filter }, request);
       const owners = page.records.map((record) => ({ kind: record.kind, name: record.name, owner: record.owner }));
       return { resources: owners, nextPageToken: page.nextPageToken };
     },
   }),
 ];
+
+/** Presents the owner of one resource as a list. */
+function selectOwner(store: RegistryStore, kind: string, name: string): Pick<RegistryStore, 'scan'> {
+  return {
+    async *scan() {
+      const id = `${kind === 'ServiceAccount' ? 'User' : kind}/${name}`;
+      const { record: value, ...read } = await store.read(ownerKey(id.toWellFormed()), String);
+      if (value !== undefined) yield { ...read, value, createRevision: read.modRevision };
+    },
+  };
+}
 
 /** Presents the owners of OpenID clients as if they were stored after the other owners. */
 function joinOwners(store: RegistryStore): Pick<RegistryStore, 'scan'> {

@@ -7,6 +7,7 @@ import { findSharedAppHost, formatExpiry, displacesPublication } from '@xylem/po
 import { DEFAULT_MAX_REMOVALS, measurePolicyShrinkage } from '@xylem/policy/review';
 import { isDisabledByScim } from '../accounts/scim/records.ts';
 import { outlastsFiles } from '../accounts/users/disabling.ts';
+import { mapPaced } from '../store/pacer.ts';
 import { extractSshKey } from '../store/records/user-record.ts';
 import { trimKeySet } from '../accounts/workloads/workload-rules.ts';
 import type { RuleDefaults } from '../accounts/workloads/workload-rules.ts';
@@ -62,15 +63,16 @@ export interface Plan {
 
 const MAX_NAMED = 5;
 
-export function planChanges(
+export async function planChanges(
   declarations: ReadonlyMap<string, Declaration>,
   deployment: Deployment,
   options: PlanOptions,
   defaults: RuleDefaults,
-): Plan {
+): Promise<Plan> {
   const planner = new Planner(deployment, options, defaults);
   const all = [...declarations.values()];
-  for (const each of all) if (!['Publication', 'OpenIdClient'].includes(each.resource.kind)) planner.declare(each);
+  const independent = all.filter(({ resource }) => !['Publication', 'OpenIdClient'].includes(resource.kind));
+  await mapPaced(independent, (each) => planner.declare(each));
   planner.handleUndeclared(declarations);
   if (options.isComplete === true) planner.checkUnowned(declarations);
   for (const each of all) if (each.resource.kind === 'Publication') planner.declare(each);
@@ -172,10 +174,11 @@ class Planner {
     if (kind === 'Publication' && before === undefined && findSharedAppHost(name) !== undefined) return;
     const written = listWritten(resource);
     const change = { kind, name, instance, written, before, after, source };
-    this.outcome.set(id, after);
+    const isUnchanged = before !== undefined && isSame(before, after);
+    if (!isUnchanged) this.outcome.set(id, after);
     if (before === undefined) {
       if (!isEmptyLabels(after)) this.changes.push({ ...change, action: 'create', ...(isInactive && { isInactive }) });
-    } else if (!isSame(before, after)) this.changes.push({ ...change, action: 'update' });
+    } else if (!isUnchanged) this.changes.push({ ...change, action: 'update' });
     else if (ownership?.owner !== owner || !isDeepStrictEqual(ownership.written, written))
       this.changes.push({ ...change, action: 'adopt', before: undefined });
   }

@@ -10,6 +10,7 @@ import type { Problem, Resource, Source } from './resource.ts';
 import { SCHEMAS } from './schema.ts';
 import type { GroupDeclaration } from './schema.ts';
 import type { DeploymentDeclaration } from './scope.ts';
+import { readSimpleYaml } from './simple-yaml.ts';
 import { getResourceId } from '../store/records/apply-records.ts';
 
 export interface ResourceFile {
@@ -53,12 +54,13 @@ const POLICY_HEADER = /^# xylem policy version [0-9]+\b.*\n/;
 const POLICY_KEYS = ['rules', 'admins'];
 const SECRET_KEY = /pass(?:word|key)|secret|token|api-?keys?|private|totp/i;
 const KINDS = Object.keys(SCHEMAS);
+const NUMEROUS_KINDS = ['User', 'ServiceAccount', 'Group', 'Labels'];
 
 export async function readResourceFiles(files: readonly ResourceFile[]): Promise<ParsedFiles> {
   const reader = new FileReader();
   for (const file of files) await reader.read(file);
   return {
-    ...reader.finish(),
+    ...(await reader.finish()),
     emptyPaths: files.flatMap(({ path, text }) =>
       text.length <= MAX_EMPTY_CHARACTERS && isBlankYaml(text) && !text.includes('#') ? path : [],
     ),
@@ -84,6 +86,8 @@ class FileReader {
   readonly #declarations = new Map<string, Declaration>();
   readonly #groups: (GroupDeclaration & { readonly source: Source })[] = [];
   readonly #problems: Problem[] = [];
+  /** One copy of the name of each group that a user has. */
+  readonly #groupNames = new Map<YamlValue, string>();
   readonly #pace = createPacer();
   #scope: ParsedFiles['scope'];
   #documents = 0;
@@ -109,7 +113,7 @@ class FileReader {
       for (const part of isBlockList ? splitBefore(document, LIST_ITEM, LIST_PART_CHARACTERS) : [document]) {
         if (!this.#admit(part)) return;
         if (!/^---\s*$/.test(part)) await this.#readDocument(part, { path, line });
-        line += part.split('\n').length - 1;
+        for (let at = part.indexOf('\n'); at >= 0; at = part.indexOf('\n', at + 1)) line += 1;
         await this.#pace();
       }
     }
@@ -128,28 +132,36 @@ class FileReader {
     return !this.#isStopped && this.#declarations.size <= MAX_RESOURCES;
   }
 
-  finish(): Omit<ParsedFiles, 'emptyPaths'> {
+  async finish(): Promise<Omit<ParsedFiles, 'emptyPaths'>> {
     if (this.#declarations.size > MAX_RESOURCES)
       this.#report(NO_SOURCE, `the files have more than ${MAX_RESOURCES} resources; divide them among several owners`);
     if (this.#documents > MAX_DOCUMENTS)
       this.#report(NO_SOURCE, `the files have more than ${MAX_DOCUMENTS} documents; divide them among several owners`);
+    const groupsOfUser = new Map<string, string[]>();
     for (const { name, members, source } of this.#groups) {
       for (const member of members) {
         const id = getResourceId({ kind: 'User', name: member });
-        const declared = this.#declarations.get(id);
-        if (declared !== undefined && isUserResource(declared.resource)) {
-          const groups = sortUnique([...declared.resource.groups, name]);
-          this.#declarations.set(id, { ...declared, resource: { ...declared.resource, groups } });
+        if (isUserResource(this.#declarations.get(id)?.resource)) {
+          groupsOfUser.getOrInsert(id, []).push(name);
         } else if (this.#problems.length === 0) {
           const remedy = 'declare the user, or list the member under groups in the policy';
           this.#report(source, `Group ${name}: ${member} is not a User or ServiceAccount in these files; ${remedy}`);
         }
       }
+      await this.#pace();
+    }
+    for (const [id, added] of groupsOfUser) {
+      const declared = this.#declarations.get(id);
+      if (declared === undefined || !isUserResource(declared.resource)) continue;
+      const groups = sortUnique([...declared.resource.groups, ...added]);
+      this.#declarations.set(id, { ...declared, resource: { ...declared.resource, groups } });
+      await this.#pace();
     }
     return { declarations: this.#declarations, scope: this.#scope, problems: this.#problems };
   }
 
   async #readDocument(text: string, start: Source): Promise<void> {
+    if (await this.#readSimpleDocument(text, start)) return;
     const document = new PolicyDocument(text, POLICY_LIMITS.tokens);
     const value = document.plain();
     const earlier = this.#problems.length;
@@ -159,6 +171,22 @@ class FileReader {
     if (this.#problems.length === earlier) return;
     for (const { line, message } of document.findStrayCharacters())
       this.#problems.splice(earlier, 0, { ...shift(start, line), message });
+  }
+
+  /** Returns false, and adds nothing, unless the document is simple and valid. */
+  async #readSimpleDocument(text: string, start: Source): Promise<boolean> {
+    const { kind, ...fields } = readSimpleYaml(text) ?? {};
+    if (typeof kind !== 'string' || !NUMEROUS_KINDS.includes(kind)) return false;
+    // Many users have the same groups, and the name of a group that an earlier user has is valid.
+    const written = fields['groups'] ?? '';
+    const groups = isList(written) ? written.map((name) => this.#groupNames.get(name)) : [undefined];
+    const areKnown = groups.every((name) => name !== undefined);
+    const data = (await SCHEMAS[kind]?.safeParseAsync(areKnown ? { ...fields, groups: [] } : fields))?.data;
+    if (data === undefined) return false;
+    const source = shift(start, text.startsWith('---') ? 2 : 1);
+    if (areKnown && 'groups' in data) this.#add({ resource: { ...data, groups: sortUnique(groups) }, source });
+    else this.#declare(data, source);
+    return true;
   }
 
   async #readValue(value: YamlValue, document: PolicyDocument, start: Source): Promise<void> {
@@ -189,11 +217,16 @@ class FileReader {
       return this.#report(locator.find(['kind']), `unknown kind ${quote(written)}; ${expected}`);
     for (const issue of parsed.error?.issues.slice(0, MAX_PROBLEMS) ?? []) this.#reportIssue(issue, `${kind}`, locator);
     const { data } = parsed;
-    if (data?.kind === 'Group') this.#groups.push({ ...data, source });
-    else if (data?.kind === 'Deployment') this.#setScope(data, source);
     // The text of a block scalar starts on the line after its indicator.
-    else if (data?.kind === 'Policy') this.#addPolicy(data.text, shift(locator.find(['text']), 2));
-    else if (data !== undefined) this.#add({ resource: data, source });
+    if (data?.kind === 'Policy') this.#addPolicy(data.text, shift(locator.find(['text']), 2));
+    else if (data !== undefined) this.#declare(data, source);
+  }
+
+  #declare(data: Resource | GroupDeclaration | DeploymentDeclaration, source: Source): void {
+    const share = (names: readonly string[]): string[] => names.map((name) => this.#groupNames.getOrInsert(name, name));
+    if (data.kind === 'Group') this.#groups.push({ ...data, source });
+    else if (data.kind === 'Deployment') this.#setScope(data, source);
+    else this.#add({ resource: isUserResource(data) ? { ...data, groups: share(data.groups) } : data, source });
   }
 
   /** Reports a schema issue without quoting the value, which may be a secret. */

@@ -11,11 +11,13 @@ import { PolicyStore } from '../access/policy/policies.ts';
 import type { PolicyView } from '../access/policy/policy-view.ts';
 import { mergeTransactions, planWrite, retryOnConflict } from '../store/transaction.ts';
 import { getRuleDefaults } from '../accounts/workloads/workload-rules.ts';
+import { findUserExcess, measureUsers } from '../accounts/users/user-capacity.ts';
 import { findInstance, readDeployment } from './deployed.ts';
+import type { Deployment } from './deployed.ts';
 import { deleteJournals, writeJournal } from './journal.ts';
 import { createPacer } from '../store/pacer.ts';
 import { findExcessRemovals, isCountedRemoval, planChanges, withoutDefaults } from './plan.ts';
-import type { Change, PlanOptions } from './plan.ts';
+import type { Change, Plan, PlanOptions } from './plan.ts';
 import { MAX_PROBLEMS, readResourceFiles } from './read-files.ts';
 import type { ParsedFiles } from './read-files.ts';
 import { NO_SOURCE, formatResource, isUserResource } from './resource.ts';
@@ -204,15 +206,15 @@ export class ResourceReconciler {
       const effect = options.prune ? `, so pruning would remove everything that ${options.owner} owns` : '';
       return refuse([{ ...NO_SOURCE, message: `the files contain no resources${effect}; check the path` }]);
     }
-    const planned = planChanges(files.declarations, deployment, options, getRuleDefaults(this.#deps));
-    const excess = findExcessRemovals(planned, scope?.maxRemovals);
+    const planned = await planChanges(files.declarations, deployment, options, getRuleDefaults(this.#deps));
+    const excess = findExcessRemovals(planned, scope?.maxRemovals) ?? findExcessUsers(planned, deployment);
     if (excess !== undefined)
       return refuse([{ ...(scope?.source ?? NO_SOURCE), message: excess }, ...planned.problems]);
     const { changes } = planned;
     const problems = [...planned.problems, ...(await this.#stageAll(stage, changes, { ...options, actor }))];
     problems.push(...(await findNameReuseProblems(new StagedStore(this.#deps.store, snapshot), stage, changes)));
     if (problems.length > 0) return refuse(problems);
-    const review = reviewPlan(planned, deployment, view, affected);
+    const review = await reviewPlan(planned, deployment, view, affected);
     const removals = changes.filter(isCountedRemoval);
     // A file may always have been empty, so it must not block an ordinary removal.
     const kinds = new Set([...files.declarations.values()].map(({ resource }) => resource.kind));
@@ -299,6 +301,14 @@ export class ResourceReconciler {
   }
 }
 
+function findExcessUsers({ changes }: Plan, { users }: Deployment): string | undefined {
+  const written = changes.filter(({ action }) => action !== 'adopt');
+  const measure = (side: 'before' | 'after'): number =>
+    measureUsers(written.map((change) => change[side]).filter(isUserResource));
+  const excess = findUserExcess(measureUsers([...users.values()]), measure('after') - measure('before'));
+  return excess && explainError(excess);
+}
+
 function readOptions({ owner, prune, release, takeOver, otherDeployment = false }: wire.DesiredResources): RunOptions {
   if (owner !== '' && !OWNER_NAME.test(owner)) {
     const remedy = 'use 1 to 100 letters, digits or . _ - / @, such as acme/infra';
@@ -335,8 +345,10 @@ async function findNameReuseProblems(
   after: StagedStore,
   changes: readonly Change[],
 ): Promise<readonly Problem[]> {
+  const pace = createPacer();
   const problems: Problem[] = [];
   for (const change of changes.filter((each) => each.action === 'create' && isUserResource(each.after))) {
+    await pace();
     const left = await listInheritance(before, change.name);
     const kept =
       left.length === 0 ? [] : (await listInheritance(after, change.name)).filter((each) => left.includes(each));

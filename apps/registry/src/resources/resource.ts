@@ -90,6 +90,8 @@ export function isUserResource(resource: Resource | undefined): resource is User
   return resource?.kind === 'User' || resource?.kind === 'ServiceAccount';
 }
 
-export function sortUnique(values: readonly string[]): string[] {
-  return [...new Set(values)].sort();
+/** Returns the list itself if nothing changes, because a copy of every user's groups would be large. */
+export function sortUnique(values: readonly string[]): readonly string[] {
+  const isSorted = values.every((value, index) => index === 0 || (values[index - 1] ?? '') < value);
+  return isSorted ? values : [...new Set(values)].sort();
 }

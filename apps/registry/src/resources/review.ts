@@ -4,20 +4,21 @@ import { lineDiff } from '@xylem/base/line-diff';
 import { findShareDomain, formatExpiry, isAdmin, mayPublish, readPolicy, resolveAppKey } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import { decodeSiteLabels } from '@xylem/policy/labels';
-import type { SiteLabelMap } from '@xylem/policy/labels';
-import { diffAccess, sortByRisk } from '@xylem/policy/review';
+import type { SiteLabels } from '@xylem/policy/labels';
+import { diffAccessInSteps, sortByRisk } from '@xylem/policy/review';
 import type { AccessRisk, AccessState } from '@xylem/policy/review';
 import type { resources as wire } from '@xylem/wire/admin';
 import type { PolicyView } from '../access/policy/policy-view.ts';
 import { parsePublishedTarget } from '../access/publications/publications.ts';
 import { fingerprintSshKey } from '../accounts/users/ssh-key.ts';
 import { hasLoginCredential, NO_ADMINISTRATOR } from '../access/policy/administrators.ts';
+import { mapPaced, runPaced } from '../store/pacer.ts';
 import { getUserGroups } from '../store/records/user-record.ts';
 import { findPastedKeyWarnings } from '../accounts/workloads/pasted-keys.ts';
 import type { Deployment } from './deployed.ts';
 import type { Change, Plan } from './plan.ts';
 import { isUserResource } from './resource.ts';
-import type { Resource } from './resource.ts';
+import type { LabelsResource, Resource, UserResource } from './resource.ts';
 import { listFields } from './write-files.ts';
 
 type Review = Pick<wire.ResourcePlan, 'changes' | 'access' | 'accessOmitted' | 'accessIncomplete' | 'warnings'>;
@@ -29,23 +30,25 @@ type RankedChange = wire.ResourceAccessChange & { readonly risk: AccessRisk };
 const NO_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
 
 /** @param affected Receives the name of every user whose access changes. */
-export function reviewPlan(
+export async function reviewPlan(
   { changes, outcome }: Plan,
   deployment: Deployment,
   view: PolicyView,
   affected: Set<string>,
-): Review {
+): Promise<Review> {
   const deployed = [...deployment.resources.values()].map(({ resource }) => resource);
   const listed = changes.filter(({ action }) => action !== 'forget');
-  const [before, after] = [toAccessState(deployed, deployment), toAccessState([...outcome.values()], deployment)];
-  const diff = diffAccess(before, after, Date.now(), affected);
-  const direct = [...changes, ...listEndedPublications(outcome, after)].flatMap(listDirectAccess);
+  const toAccessState = createStateReader(deployment);
+  const [before, after] = [await toAccessState(deployed), await toAccessState([...outcome.values()])];
+  const diff = await runPaced(diffAccessInSteps(before, after, Date.now(), affected));
+  const direct = await mapPaced([...changes, ...listEndedPublications(outcome, after)], listDirectAccess);
+  const warnings = await mapPaced(changes, (change) => findWarnings(change, after));
   return {
-    changes: listed.map((change) => ({ ...pick(change), lines: describeChange(change, view) })),
-    access: sortByRisk([...diff.changes, ...direct]),
+    changes: await mapPaced(listed, (change) => ({ ...pick(change), lines: describeChange(change, view) })),
+    access: sortByRisk([...diff.changes, ...direct.flat()]),
     accessOmitted: diff.omitted,
     accessIncomplete: diff.incomplete,
-    warnings: [...findLockout(before, after, deployment), ...changes.flatMap((change) => findWarnings(change, after))],
+    warnings: [...(await findLockout(before, after, deployment)), ...warnings.flat()],
   };
 }
 
@@ -53,20 +56,26 @@ function pick({ action, kind, name }: Change): Omit<wire.ResourceChange, 'lines'
   return { action, kind, name };
 }
 
-function toAccessState(resources: readonly Resource[], { users: records }: Deployment): AccessState {
-  const text = resources.find((each) => each.kind === 'Policy')?.text;
-  const read = text === undefined ? undefined : readPolicy(text);
-  const siteLabels: SiteLabelMap = new Map(
-    resources.flatMap((each) =>
-      each.kind === 'Labels' ? [[each.name, decodeSiteLabels({ ...each, leaf: each.name })]] : [],
-    ),
-  );
-  const users = resources.filter(isUserResource).map(({ name, groups, disabled = false }) => {
+/** The states share the objects of unchanged users and sites, which comparing them then skips. */
+function createStateReader({ users: records }: Deployment): (resources: readonly Resource[]) => Promise<AccessState> {
+  const sites = new Map<LabelsResource, SiteLabels>();
+  const nowMs = Date.now();
+  const listGroups = ({ name, groups, disabled = false }: UserResource): readonly string[] | undefined => {
     const record = records.get(name);
-    const all = record && getUserGroups({ ...record, groups: [...groups], disabled }, Date.now());
-    return [name, disabled ? undefined : (all ?? groups)] as const;
-  });
-  return { policy: { ...(read?.ok === true ? read.policy : NO_POLICY), siteLabels }, users: new Map(users) };
+    if (disabled || record?.external === undefined) return disabled ? undefined : groups;
+    const isSame = groups === record.groups && !record.disabled;
+    return getUserGroups(isSame ? record : { ...record, groups: [...groups], disabled }, nowMs);
+  };
+  return async (resources) => {
+    const text = resources.find((each) => each.kind === 'Policy')?.text;
+    const read = text === undefined ? undefined : readPolicy(text);
+    const labelled = resources.filter((each) => each.kind === 'Labels');
+    const decode = (site: LabelsResource): SiteLabels => decodeSiteLabels({ ...site, leaf: site.name });
+    const labels = await mapPaced(labelled, (site) => [site.name, sites.getOrInsertComputed(site, decode)] as const);
+    const users = await mapPaced(resources.filter(isUserResource), (user) => [user.name, listGroups(user)] as const);
+    const policy = { ...(read?.ok === true ? read.policy : NO_POLICY), siteLabels: new Map(labels) };
+    return { policy, users: new Map(users) };
+  };
 }
 
 function describeChange({ action, before, after }: Change, view: PolicyView): string[] {
@@ -155,10 +164,10 @@ export function findPossibleSecrets(resource: Resource): string[] {
 }
 
 /** Warns if the last administrator goes, or the last one who can sign in. Files can declare users who cannot yet. */
-function findLockout(before: AccessState, after: AccessState, { users: records }: Deployment): string[] {
-  const [old = [], wanted = []] = [before, after].map(({ policy, users }) =>
-    [...users].flatMap(([name, groups]) => (groups !== undefined && isAdmin(policy, name, groups) ? name : [])),
-  );
+async function findLockout(before: AccessState, after: AccessState, { users: records }: Deployment): Promise<string[]> {
+  const listAdmins = async ({ policy, users }: AccessState): Promise<string[]> =>
+    (await mapPaced(users, ([name, groups]) => (groups && isAdmin(policy, name, groups) ? name : []))).flat();
+  const [old, wanted] = [await listAdmins(before), await listAdmins(after)];
   const canSignIn = (name: string): boolean => {
     const record = records.get(name);
     return record !== undefined && hasLoginCredential(record, true);

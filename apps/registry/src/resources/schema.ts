@@ -41,13 +41,18 @@ function reject(message: string): never {
 
 /** Turns a function that throws for invalid input into a zod transform that reports an issue. */
 function checked<Input, Output>(read: (input: Input) => Output | Promise<Output>) {
-  return async (input: Input, context: z.RefinementCtx): Promise<Output> => {
-    try {
-      return await read(input);
-    } catch (error) {
+  return (input: Input, context: z.RefinementCtx): Output | Promise<Output> => {
+    const report = (error: unknown): never => {
       if (!(error instanceof RegistryRequestError || error instanceof LabelError)) throw error;
       context.addIssue(error instanceof LabelError ? error.message : explainError(error));
       return z.NEVER;
+    };
+    try {
+      // A promise for each name in a list would cost more than reading the name.
+      const output = read(input);
+      return output instanceof Promise ? output.catch(report) : output;
+    } catch (error) {
+      return report(error);
     }
   };
 }

@@ -1,6 +1,7 @@
 import { AUTHORITY_PREFIX } from '@xylem/pki';
 import type { VersionedRecord } from '@xylem/pki';
-import type { RegistryStore } from '../store/registry-store.ts';
+import { createPacer } from '../store/pacer.ts';
+import type { RecordDecoder, RegistryStore } from '../store/registry-store.ts';
 
 /** Provides stored records as undecoded text. */
 export interface RecordSource {
@@ -24,8 +25,13 @@ export class StoreSnapshot implements RecordSource {
 
   static async load(store: RegistryStore): Promise<StoreSnapshot> {
     const snapshot = new StoreSnapshot(store);
-    for await (const { key, value, modRevision, lease } of store.scan(AUTHORITY_PREFIX, ''))
-      snapshot.#records.set(key, { key, record: value, modRevision, lease });
+    const pace = createPacer();
+    for await (const { key, value, modRevision, lease } of store.scan(AUTHORITY_PREFIX, '')) {
+      // Keep the mirror's copy of an unchanged text.
+      const mirrored = store.mirror.get(key);
+      snapshot.#records.set(key, { key, record: mirrored === value ? mirrored : value, modRevision, lease });
+      await pace();
+    }
     return snapshot;
   }
 
@@ -36,6 +42,13 @@ export class StoreSnapshot implements RecordSource {
 
   get(key: string): string | undefined {
     return this.#records.get(key)?.record;
+  }
+
+  /** Decodes a record as it was loaded. The result may be the mirror's, so it must not be modified. */
+  decode<Record>(key: string, decoder: RecordDecoder<Record>): Record | undefined {
+    const [text, { mirror }] = [this.get(key), this.#store];
+    if (text === undefined) return undefined;
+    return text === mirror.get(key) ? mirror.decode(key, decoder) : decoder(text);
   }
 
   async readText(key: string): Promise<VersionedRecord<string>> {

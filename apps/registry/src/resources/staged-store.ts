@@ -3,6 +3,7 @@ import { AUTHORITY_PREFIX } from '@xylem/pki';
 import type { TransactionPlan, TransactionStep, VersionedRecord } from '@xylem/pki';
 import type { KeyValue } from '@xylem/store/types';
 import { StoreMirror } from '../store/mirror.ts';
+import { createPacer } from '../store/pacer.ts';
 import { RecordError } from '../store/registry-store.ts';
 import type { RecordDecoder, RegistryStore } from '../store/registry-store.ts';
 import { mergeTransactions, planDeletion } from '../store/transaction.ts';
@@ -113,8 +114,10 @@ export class StagedStore implements RegistryStore, RecordSource {
 
   async list<Record>(prefix: string, decode: RecordDecoder<Record>): Promise<readonly VersionedRecord<Record>[]> {
     const reads: VersionedRecord<Record>[] = [];
+    const pace = createPacer();
     for await (const { key, value, modRevision, lease } of this.scan(prefix, '')) {
-      const record = decode(value);
+      await pace();
+      const record = this.#live.mirror.findDecoded(key, value, decode) ?? decode(value);
       if (record !== undefined) reads.push({ key, record, modRevision, lease });
     }
     return reads;

@@ -21,16 +21,26 @@ const FILE_NAMES: Readonly<Record<ResourceKind, string>> = {
 export async function writeResourceFiles(resources: readonly Resource[]): Promise<ResourceFile[]> {
   const pace = createPacer();
   const files: ResourceFile[] = [];
+  const items = new Map<unknown, string>();
   for (const [kind, path] of Object.entries(FILE_NAMES)) {
-    let text = '';
+    const documents: string[] = [];
     for (const resource of resources.filter((each) => each.kind === kind)) {
       const name = kind === 'Policy' ? undefined : resource.name;
-      text += `---\n${stringify({ kind, name, ...listFields(resource) }, { lineWidth: 0 })}`;
+      const fields = Object.entries({ kind, ...(name !== undefined && { name }), ...listFields(resource) });
+      documents.push(['---\n', ...fields.map(([key, value]) => writeField(key, value, items))].join(''));
       await pace();
     }
-    if (text !== '') files.push({ path, text });
+    if (documents.length > 0) files.push({ path, text: documents.join('') });
   }
   return files;
+}
+
+/** @param items The lines of the list items that were written before. Many users have the same groups. */
+function writeField(key: string, value: unknown, items: Map<unknown, string>): string {
+  const write = (content: unknown): string => stringify({ [key]: content }, { lineWidth: 0 });
+  if (!Array.isArray(value) || value.length === 0) return write(value);
+  const writeItem = (item: unknown): string => write([item]).slice(`${key}:\n`.length);
+  return `${key}:\n${value.map((item) => items.getOrInsertComputed(item, writeItem)).join('')}`;
 }
 
 /** Returns the fields to write to a resource's file, apart from `kind` and `name`. Empty fields are omitted. */

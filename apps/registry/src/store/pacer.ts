@@ -21,3 +21,14 @@ export async function runPaced<Result>(steps: Iterator<void, Result>): Promise<R
     await pace();
   }
 }
+
+/** Like `Array.from` with a function, but lets other work run meanwhile. */
+export async function mapPaced<Item, Result>(items: Iterable<Item>, map: (item: Item) => Result): Promise<Result[]> {
+  const pace = createPacer();
+  const results: Result[] = [];
+  for (const item of items) {
+    results.push(map(item));
+    await pace();
+  }
+  return results;
+}
