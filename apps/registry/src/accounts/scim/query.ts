@@ -1,5 +1,6 @@
 /** Reads resources: filters, pages and the choice of attributes (RFC 7644, sections 3.4 and 3.9). */
 import { isRecord, quote } from '@xylem/base';
+import { createPacer } from '../../store/pacer.ts';
 import { ScimError } from './error.ts';
 import { compileFilter, parseFilter } from './filter.ts';
 import type { Attributes } from './filter.ts';
@@ -9,7 +10,7 @@ import type { Attribute, ResourceType } from './schemas.ts';
 
 /** Returns a parameter of the query string or of a search request. */
 export type Parameters = (name: string) => string | undefined;
-export type ResourceReader = Pick<ResourceStore<Resource>, 'type' | 'list' | 'listNamed'>;
+export type ResourceReader = Pick<ResourceStore<Resource>, 'type' | 'find' | 'listIds' | 'listNamed'>;
 
 /** A page ends early once it has this size, so that it fits in a response. */
 const MAX_PAGE_BYTES = 4 * 1_024 * 1_024;
@@ -86,18 +87,25 @@ export async function search(
   const matches = filter && compileFilter(filter, [...readers.flatMap(({ type }) => type.attributes), ...COMMON]);
   const startIndex = Math.max(1, readInteger(parameters, 'startIndex') ?? 1);
   const count = Math.min(Math.max(0, readInteger(parameters, 'count') ?? MAX_RESULTS), MAX_RESULTS);
-  const found: { readonly type: ResourceType; readonly record: Resource }[] = [];
+  const found: { readonly reader: ResourceReader; readonly id: string }[] = [];
   for (const reader of readers) {
     const { type } = reader;
     // Providers look up each resource by name before they create it, so a lookup by name must not read all resources.
     const isByName = filter?.op === 'eq' && filter.attrPath === type.attributes[0].name;
-    for (const record of await (isByName ? reader.listNamed(String(filter.compValue)) : reader.list()))
-      if (matches?.(render(type, record, base)) ?? true) found.push({ type, record });
+    const isMatch = (record: Resource): boolean => matches?.(render(type, record, base)) ?? true;
+    const ids = isByName
+      ? (await reader.listNamed(String(filter.compValue))).filter(isMatch).map(({ id }) => id)
+      : await reader.listIds(isMatch);
+    for (const id of ids) found.push({ reader, id });
   }
   const page: Attributes[] = [];
   let bytes = 0;
-  for (const { type, record } of found.slice(startIndex - 1, startIndex - 1 + count)) {
-    const resource = project(type, render(type, record, base), parameters);
+  const pace = createPacer();
+  for (const { reader, id } of found.slice(startIndex - 1, startIndex - 1 + count)) {
+    await pace();
+    const record = await reader.find(id);
+    if (record === undefined) continue;
+    const resource = project(reader.type, render(reader.type, record, base), parameters);
     page.push(resource);
     bytes += JSON.stringify(resource).length;
     if (bytes > MAX_PAGE_BYTES) break;

@@ -8,6 +8,7 @@ import type { TransactionPlan, VersionedRecord } from '@xylem/pki';
 import type * as z from 'zod';
 import { runAudited } from '../../store/audited-change.ts';
 import { Collection } from '../../store/collection.ts';
+import { createPacer } from '../../store/pacer.ts';
 import type { RecordDecoder, RegistryStore } from '../../store/registry-store.ts';
 import { mergeTransactions, planDeletion, planWrite, retryOnConflict } from '../../store/transaction.ts';
 import type { ChangeEntry } from '../../store/transaction.ts';
@@ -73,9 +74,23 @@ export class ResourceStore<Record extends Resource> {
     this.#audit = audit;
   }
 
-  /** Returns all resources, oldest first, so that an addition does not shift the pages of a list. */
-  async list(): Promise<readonly Record[]> {
-    return (await this.#records.list()).sort((a, b) => a.createdAtMs - b.createdAtMs);
+  /**
+   * Returns the IDs of the matching resources, oldest first, so that an addition does not shift the pages of a list. It
+   * decodes one resource at a time, because all groups together can have half a million members.
+   */
+  async listIds(matches: (record: Record) => boolean = () => true): Promise<readonly string[]> {
+    const pace = createPacer();
+    const found: Pick<Resource, 'id' | 'createdAtMs'>[] = [];
+    for await (const { value } of this.#store.scan(this.#kind.prefix, '')) {
+      const record = this.#kind.decode(value);
+      if (record !== undefined && matches(record)) found.push({ id: record.id, createdAtMs: record.createdAtMs });
+      await pace();
+    }
+    return found.sort((a, b) => a.createdAtMs - b.createdAtMs).map(({ id }) => id);
+  }
+
+  async find(id: string): Promise<Record | undefined> {
+    return (await this.#records.find(id))?.record;
   }
 
   async listNamed(name: string): Promise<readonly Record[]> {
@@ -89,7 +104,7 @@ export class ResourceStore<Record extends Resource> {
 
   async create({ attributes }: Edit, actor: string): Promise<Record> {
     const { prefix, maxCount } = this.#kind;
-    if (this.#store.mirror.under(prefix).length >= maxCount)
+    if (this.#store.mirror.count(prefix) >= maxCount)
       throw new ScimError('invalidValue', `the limit of ${maxCount} ${this.type.endpoint} has been reached`);
     const id = randomUUID();
     return retryOnConflict(async () => {

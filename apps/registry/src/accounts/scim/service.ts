@@ -100,23 +100,21 @@ export class ScimService {
   }
 
   async status(): Promise<ScimStatus> {
-    const [people, groups, users] = await Promise.all([
-      this.#users.list(),
-      this.#groups.list(),
-      this.#deps.users.list(),
-    ]);
+    const users = await this.#deps.users.list();
     const bySubject = indexBySubject(users);
-    const matched = new Set(
-      people.flatMap((person) => [
-        ...listCandidateNames(person),
-        ...bySubject(person),
-        ...person.formerUsers.map(({ name }) => name),
-      ]),
-    );
+    const matched = new Set<string>();
+    let inactiveUsers = 0;
+    const people = await this.#users.listIds((person) => {
+      const former = person.formerUsers.map(({ name }) => name);
+      for (const name of [...listCandidateNames(person), ...bySubject(person), ...former]) matched.add(name);
+      if (!person.attributes.active) inactiveUsers += 1;
+      return true;
+    });
+    const groups = await this.#groups.listIds();
     const unmatched = users.filter(({ name, external, disabled }) => external && !disabled && !matched.has(name));
     return {
       users: people.length,
-      inactiveUsers: people.filter(({ attributes }) => !attributes.active).length,
+      inactiveUsers,
       groups: groups.length,
       unmatchedUsers: unmatched.map(({ name }) => name),
     };
