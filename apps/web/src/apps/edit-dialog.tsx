@@ -6,8 +6,8 @@ import type { admin } from '@xylem/wire/admin';
 import { reviewAndApply } from '../access-forms/apply-edit.tsx';
 import { confirmChange } from '../access-forms/stated-changes.tsx';
 import { AccountForm } from '../account/form.tsx';
-import { fetchUsers } from '../administration/lists.ts';
 import { call } from '../calls.ts';
+import { fetchUsersToCheck } from '../people/checked-users.ts';
 import { assertGroupsPrefixed } from '../people/group-names.ts';
 import { Tick } from '../ui/choice.tsx';
 import { Dialog } from '../ui/dialog.tsx';
@@ -128,7 +128,7 @@ function conflictError(fields: readonly string[]): Error {
 async function save(before: AppForm, after: AppForm, now: admin.GetAppResponse | undefined): Promise<boolean> {
   const [app, change] = [toRequest(before, after), toPublicChange(before, after)];
   const { host, upstream, options, openTo, disallow, isUpdate } = app;
-  if (openTo.length > 0) assertGroupsPrefixed(openTo, await fetchUsers());
+  assertGroupsPrefixed(openTo, await fetchUsersToCheck(openTo.filter((each) => !each.startsWith('group:'))));
   if (change === 'private' && !(await makePrivate(host))) return false;
   if (upstream.length + options.length + openTo.length + disallow.length > 0) {
     const verb = isUpdate ? 'Change' : 'Add';

@@ -51,10 +51,12 @@ async function fetchAllowedUsers(machine: access.Machine): Promise<readonly Allo
     allowed.push(...(await call(AccessService.checkMachineAccess, { leaf, agent, users })).users);
   }
   const all = await rows;
+  const entries = all?.flatMap((row) => [...new Set(row.users.map(({ name }) => name))].map((name) => ({ name, row })));
+  const byUser = entries && Map.groupBy(entries, ({ name }) => name);
   return allowed.map((entry) => ({
     ...entry,
     groups: groups.get(entry.user) ?? [],
-    rows: all?.filter(({ users }) => users.some(({ name }) => name === entry.user)),
+    rows: byUser && (byUser.get(entry.user) ?? []).map(({ row }) => row),
   }));
 }
 

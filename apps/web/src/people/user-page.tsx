@@ -1,17 +1,19 @@
 import type { PolicyOutline } from '@xylem/policy/review';
+import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { GrantButton } from '../access-forms/grant-button.tsx';
 import { RoleButton } from '../access-forms/role-button.tsx';
 import { editUser } from '../administration/user-dialog.tsx';
 import { buildUserRow, STATUS_SEVERITY } from '../administration/user-list.ts';
 import type { ListedUser } from '../administration/user-list.ts';
-import { users, UserWarnings } from '../administration/users.tsx';
+import { UserWarnings } from '../administration/users.tsx';
+import { call } from '../calls.ts';
 import { PublicationTable, usePublications } from '../published/screen.tsx';
 import { RunningShares } from '../published/shares.tsx';
 import { linkToAccessReport, linkToAudit, linkToRecordingsOf } from '../route.ts';
 import { Facts } from '../ui/facts.tsx';
-import { isAuditor } from '../ui/managed.tsx';
-import { QueryResult } from '../ui/query.tsx';
+import { fetchOwners, isAuditor } from '../ui/managed.tsx';
+import { QueryResult, useQuery } from '../ui/query.tsx';
 import { Empty, Screen } from '../ui/screen.tsx';
 import { Placeholder, Section } from '../ui/section.tsx';
 import { State } from '../ui/state.tsx';
@@ -21,10 +23,19 @@ import { GroupTags } from './links.tsx';
 import { PolicyUses } from './policy-uses.tsx';
 import { policyOutline, readNameInPath } from './state.ts';
 
+async function fetchNamedUsers(name: string): Promise<readonly ListedUser[]> {
+  const [{ users }, owners] = await Promise.all([
+    call(AdminService.listUsers, { name, pageSize: 1, pageToken: '' }),
+    fetchOwners('User', name),
+  ]);
+  return users.map((user) => ({ ...user, owner: owners.get(user.name) }));
+}
+
 /** Shows the details of a user or service account at `/users/<name>`. */
 export function UserScreen() {
   const name = readNameInPath();
-  const user = users.value.value?.find((each) => each.name === name);
+  const query = useQuery([name], () => fetchNamedUsers(name));
+  const user = query.value.value?.find((each) => each.name === name);
   const row = user && buildUserRow(user, Date.now());
   const tools = user && (
     <>
@@ -50,7 +61,7 @@ export function UserScreen() {
   return (
     <Screen title={name} note={row && <State mood={STATUS_SEVERITY[row.status]}>{row.status}</State>} tools={tools}>
       <UserWarnings of={user ? [user] : []} />
-      <QueryResult query={users} what="the user">
+      <QueryResult query={query} what="the user">
         {() => (user === undefined ? <NoSuchUser /> : <UserSections user={user} />)}
       </QueryResult>
     </Screen>

@@ -48,15 +48,13 @@ async function listIdentities(registry: Registry, json: boolean, now: number): P
 /** Revokes an identity and returns the confirmation message. */
 async function revokeIdentity(registry: Registry, identity: string, { reason, force }: RevokeFlags): Promise<string> {
   const { channel, deadlineMs } = registry;
-  const records = await fetchIdentities(registry);
-  const users = force === true ? [] : await fetchUsers(registry);
-  const known = [...records.map((each) => each.identity), ...users.map(({ name }) => `user/${name}`)];
-  if (
-    force !== true &&
-    !known.includes(identity) &&
-    !identity.startsWith('user/admin@') &&
-    !(await hasExternalCa(registry))
-  ) {
+  const user = /^user\/(.+)/.exec(identity)?.[1];
+  const isUser = user !== undefined && (await fetchUser(registry, user)) !== undefined;
+  const records = isUser ? [] : await fetchIdentities(registry, findSite(identity));
+  const isKnown = isUser || records.some((each) => each.identity === identity) || identity.startsWith('user/admin@');
+  if (force !== true && !isKnown && !(await hasExternalCa(registry))) {
+    const [all, users] = await Promise.all([fetchIdentities(registry), fetchUsers(registry)]);
+    const known = [...all.map((each) => each.identity), ...users.map(({ name }) => `user/${name}`)];
     const text = `cannot revoke ${identity}: no such identity${formatSuggestion(identity, known, 'xylem identities ls')}`;
     throw new CommandError(STATUS.noHost, `${text} (to revoke it anyway, add --force)`);
   }
@@ -68,9 +66,13 @@ async function revokeIdentity(registry: Registry, identity: string, { reason, fo
   return `${identity} has been revoked${unconfirmed === undefined ? ' and its connections closed' : ''}; ${next}\n${warningLines(warnings)}`;
 }
 
+function findSite(identity: string): string | undefined {
+  return /^leaf\/([^/]+)\//.exec(identity)?.[1];
+}
+
 /** Revokes an agent or root proxy, and removes it from the lists. */
 async function removeIdentity(registry: Registry, identity: string): Promise<string> {
-  const own = await fetchIdentities(registry, /^leaf\/([^/]+)\//.exec(identity)?.[1]);
+  const own = await fetchIdentities(registry, findSite(identity));
   const all = own.length > 0 ? own : await fetchIdentities(registry);
   const record = all.find((each) => each.identity === identity);
   if (record === undefined) {
