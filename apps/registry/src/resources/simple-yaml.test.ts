@@ -49,7 +49,7 @@ test('a simple document means what the YAML parser reads', () => {
     'Null',
     '[null]',
   );
-  const noise = fc.constantFrom(...' \t:#,-[]{}&*!|>\'"%@~\u00a0\u2028', ': x', ' #x', '---', '...');
+  const noise = fc.constantFrom(...' \t:#,-[]{}&*!|>\'"%@~\u00a0\u2028'.split(''), ': x', ' #x', '---', '...');
   const line = fc.tuple(start, word, fc.oneof({ arbitrary: fc.constant(''), weight: 6 }, noise));
   let simple = 0;
   const property = fc.property(fc.array(line, { maxLength: 4 }), fc.constantFrom('', '\n'), (lines, end) => {
@@ -59,6 +59,6 @@ test('a simple document means what the YAML parser reads', () => {
     simple += 1;
     assertAsParsed(text, value);
   });
-  fc.assert(property, { numRuns: 20_000 });
+  void fc.assert(property, { numRuns: 20_000 });
   assert.ok(simple > 100);
 });
