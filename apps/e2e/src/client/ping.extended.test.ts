@@ -4,7 +4,7 @@ import { createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { findRelease, freeAddress, shippedReleaseCommand } from '@xylem/testkit';
+import { findRelease, freeAddress, releaseCommand } from '@xylem/testkit';
 import { startPingedRoute } from './pinged-route.ts';
 
 const POLICY = `rules:
@@ -17,21 +17,23 @@ const LEGS = {
   agent: 'root proxy p2 -> agent berlin/a1',
 };
 
-/** Starts a server that never speaks, and returns the agent's options for nodes that lead to it. */
+/** Starts servers that never speak, and returns the agent's options for nodes that lead to them. */
 async function startNodes(t: TestContext) {
   const seen = { connections: 0, bytes: 0 };
-  const server = createServer((socket) => {
-    seen.connections += 1;
-    socket.on('data', (chunk) => (seen.bytes += chunk.length)).on('error', () => undefined);
-  });
-  await once(server.listen(0, '127.0.0.1').unref(), 'listening');
-  t.after(() => server.close());
-  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const at = (...ports: readonly number[]) => ports.map((port) => ({ port, address }));
+  // Each node has its own server, because a record rule also covers the other names of its server.
+  const at = async (...ports: readonly number[]) => {
+    const server = createServer((socket) => {
+      seen.connections += 1;
+      socket.on('data', (chunk) => (seen.bytes += chunk.length)).on('error', () => undefined);
+    });
+    await once(server.listen(0, '127.0.0.1').unref(), 'listening');
+    t.after(() => server.close());
+    return ports.map((port) => ({ port, address: `127.0.0.1:${(server.address() as AddressInfo).port}` }));
+  };
   const nodes = [
-    { name: 'echo', ports: at(7, 8) },
-    { name: 'secret', ports: at(7) },
-    { name: 'shell', ports: at(22, 2222) },
+    { name: 'echo', ports: await at(7, 8) },
+    { name: 'secret', ports: await at(7) },
+    { name: 'shell', ports: await at(22, 2222) },
     { name: 'closed', ports: [{ port: 7, address: await freeAddress() }] },
   ];
   return { seen, agent: { config: { nodes } } };
@@ -76,7 +78,7 @@ test('xylem ping follows the rules, sends the node nothing, and explains each fa
 });
 
 test('with release 0.8 on the route, xylem ping says what it cannot tell apart', async (t) => {
-  const earlier = await shippedReleaseCommand(findRelease('0.8'));
+  const earlier = await releaseCommand(findRelease('0.8'));
   const { seen, agent } = await startNodes(t);
   const { peers, ping, findSlowest } = await startPingedRoute(t, {
     policy: POLICY,

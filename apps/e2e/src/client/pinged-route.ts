@@ -59,7 +59,7 @@ export async function startPingedRoute(t: TestContext, { policy, tunnelsPerAgent
     for (const relay of relays) relay.delayMs = DELAY_MS;
     const { status, out, err } = await ping('-c', '1', node);
     for (const relay of relays) relay.delayMs = 0;
-    assert.equal(status, 0, err);
+    assert.equal(status, 0, `${out}${err}`);
     t.diagnostic(out);
     return /^slowest leg: (.*) \(/m.exec(out)?.[1];
   };
