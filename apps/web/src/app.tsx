@@ -1,4 +1,4 @@
-import { useEffect } from 'preact/hooks';
+import { useLayoutEffect } from 'preact/hooks';
 import { keepsOpener } from '@xylem/base';
 import { mayOpen, Navigation } from './navigation.tsx';
 import { followsShareLink, OpenScreen } from './open/open.tsx';
@@ -62,7 +62,8 @@ async function enter(): Promise<void> {
 }
 
 export function App() {
-  useEffect(() => {
+  // `useEffect` would hold back the session request until the next frame.
+  useLayoutEffect(() => {
     document.addEventListener('click', followLink);
     window.addEventListener('storage', reloadIfUserLeft);
     window.addEventListener('pageshow', reloadIfUserLeft);

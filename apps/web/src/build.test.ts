@@ -3,14 +3,16 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import { buildWebAssets } from './build.ts';
+import { chooseDocument } from './documents.ts';
 
 /** Maximum compressed size that a slow phone can load and render within a second. */
 const MAX_BYTES = 60_000;
 /** Limits the number of requests, because browsers fetch only a few files concurrently. */
 const MAX_FILES = 8;
 
-test('the first screen loads at most 60 KB in eight files', async () => {
-  const files = await buildWebAssets();
+const files = await buildWebAssets();
+
+test('the first screen loads at most 60 KB in eight files', () => {
   const needed = new Set(['/index.html']);
   // Collect the document's assets and their static imports. Everything else is loaded on demand.
   for (const path of needed) {
@@ -26,13 +28,36 @@ test('the first screen loads at most 60 KB in eight files', async () => {
   );
 });
 
-test('no page calls a method that the build removes from generated messages', async () => {
-  for (const [path, { gzipped }] of await buildWebAssets())
-    assert.ok(!gunzipSync(gzipped).includes('fromPartial'), path);
+test('a document preloads the code of its screen with all imports, so that no file waits for another', () => {
+  const read = (path: string): string => gunzipSync(files.get(path)?.gzipped ?? assert.fail(path)).toString();
+  for (const [path, expected] of Object.entries({
+    '/': ['page'],
+    '/open/wiki.example': ['page'],
+    '/signed-in': ['page'],
+    '/administration/users': ['page', 'lazy-screens'],
+    '/recordings': ['page', 'lazy-screens'],
+    '/recordings/1': ['page', 'lazy-screens', 'playback'],
+    '/terminals/p1/1': ['page', 'lazy-screens', 'tab', 'terminal-view'],
+    '/watch/p1/1': ['page', 'lazy-screens', 'fixed-screen'],
+  })) {
+    const preloaded: readonly string[] =
+      read(chooseDocument(path, true)).match(/(?<="modulepreload" href="\/assets\/)[^"]+/g) ?? [];
+    const modules = preloaded.map((file) => file.replace(/-\w+\.js$/, '')).filter((name) => name !== 'chunk');
+    const imported = preloaded.flatMap(
+      (file) => read(`/assets/${file}`).match(/(?<=(?:from|import)"\.\/)[^"]+/g) ?? [],
+    );
+    assert.deepEqual(modules, expected, path);
+    for (const file of imported) assert.ok(preloaded.includes(file), `${path} does not preload ${file}`);
+    assert.equal(chooseDocument(path, false), '/index.html');
+  }
+});
+
+test('no page calls a method that the build removes from generated messages', () => {
+  for (const [path, { gzipped }] of files) assert.ok(!gunzipSync(gzipped).includes('fromPartial'), path);
 });
 
 // The `lib` option rejects everything else that is newer than ES2024, but @types/node declares these.
-test('no page uses a class that the oldest supported Safari lacks', async () => {
-  for (const [path, { gzipped }] of await buildWebAssets())
+test('no page uses a class that the oldest supported Safari lacks', () => {
+  for (const [path, { gzipped }] of files)
     assert.doesNotMatch(gunzipSync(gzipped).toString(), /DisposableStack|Float16Array/, path);
 });

@@ -3,7 +3,8 @@ import { basename, extname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
 import { build, transform } from 'esbuild';
-import type { Plugin } from 'esbuild';
+import type { Metafile, Plugin } from 'esbuild';
+import { PRELOADING_DOCUMENTS } from './documents.ts';
 
 export interface WebAsset {
   readonly type: string;
@@ -68,7 +69,7 @@ const STYLES_WITH_CODE: Plugin = {
   },
 };
 
-/** Bundles the web UI into `/index.html` and content-hashed files under `/assets/`. */
+/** Bundles the web UI into HTML documents and content-hashed files under `/assets/`. */
 export async function buildWebAssets(): Promise<ReadonlyMap<string, WebAsset>> {
   const { outputFiles, metafile } = await build({
     entryPoints: { page: join(SOURCE_DIRECTORY, 'main.tsx') },
@@ -92,22 +93,37 @@ export async function buildWebAssets(): Promise<ReadonlyMap<string, WebAsset>> {
     logLevel: 'silent',
   });
   const assets = outputFiles.map(({ path, contents }) => [`/assets/${basename(path)}`, contents] as const);
-  const main = (extension: string): string =>
-    assets.find(([path]) => path.startsWith('/assets/page-') && path.endsWith(extension))?.[0] ?? '';
-  const document = await readFile(join(SOURCE_DIRECTORY, 'index.html'), 'utf8');
-  // Preload all imports; discovering them one by one costs about a second on a mobile network.
-  const scripts = new Set(Object.keys(metafile.outputs).filter((path) => path.endsWith(main('.js'))));
-  for (const path of scripts) {
-    const { imports = [] } = metafile.outputs[path] ?? {};
-    for (const { path: next, kind } of imports) if (kind === 'import-statement') scripts.add(next);
-  }
-  const preload = [...scripts].map((path) => `<link rel="modulepreload" href="/assets/${basename(path)}" />`).join('');
-  const html = document
-    .replace('{script}', main('.js'))
-    .replace('{style}', main('.css'))
-    .replace('<!-- preload -->', preload);
-  const all: readonly (readonly [string, Uint8Array | string])[] = [['/index.html', html], ...assets];
+  const template = await readFile(join(SOURCE_DIRECTORY, 'index.html'), 'utf8');
+  const documents = [{ file: '/index.html', modules: [] }, ...PRELOADING_DOCUMENTS].map(
+    ({ file, modules }) => [file, fillDocument(template, metafile, modules)] as const,
+  );
+  const all: readonly (readonly [string, Uint8Array | string])[] = [...documents, ...assets];
   return new Map(await Promise.all(all.map(async ([path, content]) => [path, await packed(path, content)] as const)));
+}
+
+/** Preloads all imports of the first screen and of `modules`; discovering them one by one costs a round trip each. */
+function fillDocument(template: string, { outputs }: Metafile, modules: readonly string[]): string {
+  const find = (name: string, extension = 'js'): string => {
+    const found = Object.keys(outputs).find((path) => new RegExp(`/${name}-\\w+\\.${extension}$`).test(path));
+    if (found === undefined) throw new Error(`the web UI's bundle has no ${name}.${extension}`);
+    return found;
+  };
+  const withImports = (path: string): readonly string[] => [
+    path,
+    ...(outputs[path]?.imports ?? []).flatMap((next) =>
+      next.kind === 'import-statement' ? withImports(next.path) : [],
+    ),
+  ];
+  const url = (path: string): string => `/assets/${basename(path)}`;
+  const first = withImports(find('page'));
+  // The low priority lets the session request pass the files that wait for one of the browser's six connections.
+  const links = [...new Set([...first, ...modules.flatMap((name) => withImports(find(name)))])].map(
+    (path) => `<link rel="modulepreload" href="${url(path)}"${first.includes(path) ? '' : ' fetchpriority="low"'} />`,
+  );
+  return template
+    .replace('{script}', url(find('page')))
+    .replace('{style}', url(find('page', 'css')))
+    .replace('<!-- preload -->', links.join(''));
 }
 
 async function packed(path: string, content: Uint8Array | string): Promise<WebAsset> {

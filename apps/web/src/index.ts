@@ -1,6 +1,7 @@
 import type { WebAsset } from './build.ts';
 
 export type { WebAsset };
+export { chooseDocument } from './documents.ts';
 export type { DownloadOffer } from './install/messages.ts';
 
 /** Injected by the bundler: the path, type and gzipped Base64 content of each file. Undefined when running from source. */

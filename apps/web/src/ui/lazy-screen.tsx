@@ -1,5 +1,5 @@
 import { signal, useSignal } from '@preact/signals';
-import { useEffect } from 'preact/hooks';
+import { useLayoutEffect } from 'preact/hooks';
 import type * as screens from '../lazy-screens.ts';
 import { Empty, LoadingIndicator } from './screen.tsx';
 
@@ -10,7 +10,7 @@ const loaded = signal<typeof screens | undefined>(undefined);
 /** Loads the code of the screens when one of them is first opened. */
 export function LazyScreen({ name }: { readonly name: ScreenName }) {
   const hasFailed = useSignal(false);
-  useEffect(() => {
+  useLayoutEffect(() => {
     import('../lazy-screens.ts').then((file) => (loaded.value = file)).catch(() => (hasFailed.value = true));
   }, [name]);
   const Loaded = loaded.value?.[name];

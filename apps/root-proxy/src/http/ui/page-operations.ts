@@ -1,13 +1,14 @@
 /** Serves the web UI's static files. */
 import type { IncomingMessage } from 'node:http';
 import { gunzipSync } from 'node:zlib';
-import { loadWebAssets } from '@xylem/web';
+import { chooseDocument, loadWebAssets } from '@xylem/web';
 import type { WebAsset } from '@xylem/web';
 import { SIGN_ON_CALLBACK_PATH, cliCallbackUrl } from '@xylem/api';
 import type { WebAppProxy } from '../apps/apps.ts';
 import { explainToBrowser, showsPage } from '../apps/error-pages.ts';
 import { APP_LEAVE_PATH, APP_SIGN_IN_PATH, formatOrigin } from '../apps/sign-in.ts';
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
+import { splitCookies } from '../../auth/cookies.ts';
 import { contentSecurityPolicy, sendResponse } from '@xylem/proxy/http/respond';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import { webOperation } from '@xylem/proxy/operations/operation';
@@ -39,7 +40,7 @@ export const PAGE_OPERATIONS: readonly Operation<PageServices>[] = [
   }),
 ];
 
-/** Sends a static file. All client-side routes are served the same HTML document. */
+/** Sends a static file. All client-side routes get an HTML document that starts the same script. */
 async function sendFile({ path, request, response }: WebCall, { apps, browsers }: PageServices): Promise<void> {
   const visit = { method: 'GET', headers: request.headers };
   if (apps.classifyStrayHost(request.headers.host) === 'removed' && showsPage(visit)) {
@@ -58,7 +59,7 @@ async function sendFile({ path, request, response }: WebCall, { apps, browsers }
   refuseMistypedIssuer(path, formatOrigin('https', browsers.page));
   const files = await loadWebAssets();
   const isAsset = path.startsWith('/assets/');
-  const file = files.get(isAsset ? path : '/index.html');
+  const file = files.get(isAsset ? path : chooseDocument(path, splitCookies(request.headers).own !== ''));
   if (file === undefined) throw new HttpStatusError(404, 'File not found.');
   const isPacked = /\bgzip\b/.test(request.headers['accept-encoding']?.toString() ?? '');
   // A list of the apps' hosts would reveal them to anyone.

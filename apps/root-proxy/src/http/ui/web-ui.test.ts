@@ -125,6 +125,14 @@ describe('the web UI', () => {
     assert.equal((await browser.ask('GET', '/assets/none.js')).status, 404);
   });
 
+  test("preloads a screen's code only for a browser that has a session cookie", async () => {
+    for (const browser of [new Browser(p1), await signedIn(p1)]) {
+      const answer = await browser.ask('GET', '/mesh');
+      assert.equal(answer.headers.get('cache-control'), 'no-store');
+      assert.equal((await answer.text()).includes('/assets/lazy-screens-'), browser.cookie !== '');
+    }
+  });
+
   test("cuts a window off from its opener, except on the way of an app's sign-in", async () => {
     for (const [method, path, expected] of [
       ['GET', '/open/wiki.example', 'unsafe-none'],
