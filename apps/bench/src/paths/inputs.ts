@@ -68,7 +68,6 @@ export function assertSameFile(copy: string, original: string): void {
 
 /** Ignores the carriage returns that a terminal adds, and the colours that playback removes. */
 export function assertSameText(copy: string, original: string): void {
-  // oxlint-disable-next-line no-control-regex
   const read = (path: string): string => readFileSync(path, 'latin1').replaceAll(/\r|\u001b\[\d+m/g, '');
   assert.ok(read(copy).includes(read(original)), `${copy} lacks text of ${original}`);
 }

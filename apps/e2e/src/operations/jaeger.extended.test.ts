@@ -92,9 +92,9 @@ test("Jaeger shows a slow request's time at the app, apart from the dial", async
       (await (await fetch(`http://${query}/api/traces/${traceId}`)).json()).data?.[0]?.spans ?? [];
     return eventually(fetchSpans, (spans) => names.every((name) => spans.some((span) => span.operationName === name)));
   };
-  const app = createServer(async (request, response) => {
-    if (request.url === '/report') await findSpans(SPAN.dial).then(() => sleep(slowMs));
-    response.end(request.headers.traceparent);
+  const app = createServer((request, response) => {
+    const delay = request.url === '/report' ? findSpans(SPAN.dial).then(() => sleep(slowMs)) : Promise.resolve();
+    void delay.then(() => response.end(request.headers.traceparent));
   });
   await once(app.listen(0, '127.0.0.1'), 'listening');
   const site = await startAppSiteAt(await freeAddress(), {}, [app.address().port], { telemetry });

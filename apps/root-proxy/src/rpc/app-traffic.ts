@@ -1,12 +1,14 @@
 import type { access } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
 import type { peer } from '@xylem/wire/peer';
-import type { RequestObserver } from '../http/apps/observe/observer.ts';
-import { summarizeCounts } from '../http/apps/observe/recent-requests.ts';
+import { summarizeCounts } from '../telemetry/recent-requests.ts';
 import { gatherFromProxies } from './gather.ts';
 import type { OtherProxies } from './gather.ts';
 
-type Observer = Pick<RequestObserver, 'listRecent' | 'isKnown'>;
+interface Observer {
+  listRecent(): readonly peer.AppRequestCounts[];
+  isKnown(app: string): boolean;
+}
 
 /** Sums the apps' recent requests across all root proxies. Each request is counted by the proxy that served it. */
 export class AppTraffic {

@@ -42,13 +42,16 @@ test('the background client looks up nodes for other commands', async (suite) =>
     ['XYLEM_TIMEOUT_MS=9000 xylem ls', ['commander', 'yaml', 'zod']],
     ['NO_PROXY=example.com xylem ls', ['commander', 'yaml', 'zod']],
   ])
-    await suite.test(`${command} loads ${expected.join(', ') || 'no library'}, and reuses a connection`, async () => {
-      assert.deepEqual(await listLibraries(command), expected);
-      const before = connections;
-      await run(`for _ in $(seq ${REPEATS}); do ${command}; done`);
-      // The background client also opens a few connections for lanes, and to measure paths.
-      assert.ok(connections - before < REPEATS, `${connections - before} connections`);
-    });
+    await suite.test(
+      `${command as string} loads ${expected.join(', ') || 'no library'}, and reuses a connection`,
+      async () => {
+        assert.deepEqual(await listLibraries(command), expected);
+        const before = connections;
+        await run(`for _ in $(seq ${REPEATS}); do ${command as string}; done`);
+        // The background client also opens a few connections for lanes, and to measure paths.
+        assert.ok(connections - before < REPEATS, `${connections - before} connections`);
+      },
+    );
 
   await suite.test('a missing profile and faulty settings are reported', async () => {
     assert.match(await run('XYLEM_PROFILE=staging xylem ls'), /there is no profile "staging"/);

@@ -51,7 +51,7 @@ export function backgroundFile(name: string, mode: BackgroundMode = 'up'): strin
 export function readControlEndpoint(mode?: BackgroundMode): ControlEndpoint | undefined {
   try {
     // Check by hand, because loading a schema library would take longer than the request.
-    const stored: Partial<ControlEndpoint> = JSON.parse(readFileSync(backgroundFile('endpoint.json', mode), 'utf8'));
+    const stored = JSON.parse(readFileSync(backgroundFile('endpoint.json', mode), 'utf8')) as Partial<ControlEndpoint>;
     const { path, pid = 0, commandSecret, clientSecret } = stored;
     const hasTexts = typeof path === 'string' && typeof commandSecret === 'string' && typeof clientSecret === 'string';
     return hasTexts && Number.isInteger(pid) && pid > 0 ? { path, pid, commandSecret, clientSecret } : undefined;

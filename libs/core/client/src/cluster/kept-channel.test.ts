@@ -23,7 +23,7 @@ for (const [event, cause, expected, isClosed] of [
   ['a network change', ({ kept }) => kept.close(), 1, true],
   ['five idle minutes', ({ timers }) => timers.tick(300_000), 1, true],
 ])
-  test(`after ${event}, calls use connection ${expected}`, async ({ mock: { timers } }) => {
+  test(`after ${event as string}, calls use connection ${expected as number}`, async ({ mock: { timers } }) => {
     timers.enable({ apis: ['setTimeout'] });
     const { kept, channels, ask } = createKept();
     assert.deepEqual(await Promise.all([ask(), ask()]), [0, 0]);

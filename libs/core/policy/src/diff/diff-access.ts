@@ -168,10 +168,10 @@ function* listProfiles(
     subjects: [...admins, ...auditors, ...requireMfa, ...sharing.flatMap((each) => each.subjects)],
   }));
   const named = settings.flatMap((each) => each.subjects);
-  const changed = changedKeys.union(new Set(settings[0]?.text === settings[1]?.text ? [] : named.map(subjectKey)));
+  const changed = new Set([...changedKeys, ...(settings[0]?.text === settings[1]?.text ? [] : named.map(subjectKey))]);
   const subjects = [...named, ...policies.flatMap(({ rules }) => rules.flatMap((rule) => rule.subjects))];
   const groups = new Map(subjects.flatMap((each) => (each.kind === 'group' ? [[each.group, subjectKey(each)]] : [])));
-  const changedGroups = new Set(groups.keys().filter((group) => changed.has(groups.get(group) ?? '')));
+  const changedGroups = new Set([...groups.keys()].filter((group) => changed.has(groups.get(group) ?? '')));
   yield { subject: EVERYONE, keys: [[EVERYONE], [EVERYONE]], parents: [] };
   for (const key of [...groups.values()].sort())
     if (changed.has(key) || changed.has(EVERYONE)) yield buildGroupProfile(key);

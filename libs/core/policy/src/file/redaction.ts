@@ -25,9 +25,7 @@ export function replaceHeaderValues(text: string, replace: (header: RequestHeade
   // Skip parsing if the key cannot occur. A backslash counts too, because escapes can spell any quoted key.
   if (!/requestHeaders|\\/.test(text)) return text;
   const hasHeaders = (entry: YamlValue): boolean =>
-    toEntries(entry)
-      .values()
-      .some((app) => toEntries(app).has('requestHeaders'));
+    [...toEntries(entry).values()].some((app) => toEntries(app).has('requestHeaders'));
   const document = new PolicyDocument(
     foldPolicyText(text, (section, entry) => section === 'apps' && hasHeaders(entry)).text,
   );

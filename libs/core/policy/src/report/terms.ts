@@ -27,7 +27,7 @@ export interface Terms extends Pick<ReportRow, 'period' | 'ports' | 'conditions'
 
 const SITE = 'site';
 
-export function appliesTo({ subjects }: Rule, principals: Principals): boolean {
+function appliesTo({ subjects }: Rule, principals: Principals): boolean {
   return subjects.some((subject) => matchesSubject(subject, principals));
 }
 

@@ -10,8 +10,8 @@ export function isSameList(one: readonly string[] | undefined, other: readonly s
 /** Returns the keys whose lists differ, or that only one map has. */
 export function listChangedKeys(before: GroupsByUser, after: GroupsByUser): readonly string[] {
   if (before === after) return [];
-  const changed = after.keys().filter((key) => !isSameList(before.get(key), after.get(key)));
-  return [...changed, ...before.keys().filter((key) => !after.has(key))];
+  const changed = [...after.keys()].filter((key) => !isSameList(before.get(key), after.get(key)));
+  return [...changed, ...[...before.keys()].filter((key) => !after.has(key))];
 }
 
 /** As in registry.proto. */

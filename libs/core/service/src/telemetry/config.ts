@@ -81,6 +81,11 @@ export function readTracingSettings(
   };
 }
 
+/** Returns the comma-separated methods that replace the standard ones as names of spans, if they are set. */
+export function readKnownHttpMethods(): string | undefined {
+  return process.env['OTEL_INSTRUMENTATION_HTTP_KNOWN_METHODS'] || undefined;
+}
+
 function readDestination(
   variables: Variables,
   configuredEndpoint: string | undefined,

@@ -1,3 +1,4 @@
+import { readKnownHttpMethods } from './config.ts';
 import { ATTRIBUTE } from './names.ts';
 import type { Attributes, CallSpanName } from './tracing.ts';
 
@@ -7,7 +8,7 @@ const MAX_METHOD_CHARACTERS = 32;
 /** Returns the span name and attributes that OpenTelemetry's conventions give an HTTP method. */
 export function describeHttpMethod(
   method: string,
-  knownMethods = process.env['OTEL_INSTRUMENTATION_HTTP_KNOWN_METHODS'] || STANDARD_METHODS,
+  knownMethods = readKnownHttpMethods() ?? STANDARD_METHODS,
 ): { readonly name: CallSpanName; readonly attributes: Attributes } {
   if (knownMethods.split(',').some((known) => known.trim() === method))
     return { name: method as CallSpanName, attributes: { [ATTRIBUTE.httpMethod]: method } };

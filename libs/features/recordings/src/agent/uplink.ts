@@ -145,7 +145,7 @@ export class RecordingUplink {
         const part = { header, firstSequence: next - left.length, segments: left.splice(0, countFitting(left)) };
         const { acceptsPipelining } = await upload(tunnel, { ...part, isLast: isLast && left.length === 0 });
         this.#acknowledged.set(key, next - left.length);
-        this.#pipeline = acceptsPipelining ? { tunnel, calls: this.#pipeline?.calls ?? new Map() } : undefined;
+        this.#pipeline = acceptsPipelining ? { calls: new Map(), ...this.#pipeline, tunnel } : undefined;
       }
     }
     this.#current = tunnel.proxy;

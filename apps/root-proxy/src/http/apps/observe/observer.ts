@@ -9,7 +9,7 @@ import { describeForOwner } from '../shares.ts';
 import type { Arrival } from '../types.ts';
 import { ObservedRequest } from './observed-request.ts';
 import type { RequestListener } from './observed-request.ts';
-import { RecentRequests } from './recent-requests.ts';
+import { RecentRequests } from '../../../telemetry/recent-requests.ts';
 import { redactPath } from './redact-path.ts';
 import { RequestSpans, readTraceId } from './request-spans.ts';
 

@@ -22,7 +22,7 @@ rules: [{ name: all, allow: [alice], leaves: ['*'], nodes: [wiki] }]
 const [SERVER, CLIENT, FAILED] = [2, 3, 2];
 
 const spans = [];
-const collector = createServer(async (request, response) => {
+async function collect(request, response) {
   for (const { scopeSpans } of (await json(request)).resourceSpans)
     for (const { attributes, ...span } of scopeSpans.flatMap((scope) => scope.spans))
       spans.push({
@@ -30,7 +30,8 @@ const collector = createServer(async (request, response) => {
         ...Object.fromEntries(attributes.map(({ key, value }) => [key, Object.values(value)[0]])),
       });
   response.end('{}');
-});
+}
+const collector = createServer((request, response) => void collect(request, response));
 const app = createServer((request, response) => {
   if (request.url === '/cut') return void response.write('half', () => request.socket.destroy());
   if (request.url === '/hang') return void app.emit('hanging');

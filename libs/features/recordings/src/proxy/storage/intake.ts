@@ -129,7 +129,9 @@ export class RecordingIntake {
     const isDue = (): boolean => part.nextSequence >= batch.firstSequence;
     if (!isDue()) {
       const { promise, resolve } = Promise.withResolvers<void>();
-      const wake = (): void => void ((isDue() || !isOpen()) && resolve());
+      const wake = (): void => {
+        if (isDue() || !isOpen()) resolve();
+      };
       const timer = setTimeout(resolve, ORDER_MS);
       part.followers.add(wake);
       await promise;
