@@ -35,6 +35,8 @@ interface Job {
   readonly startedAtMs: number;
   /** Estimated bytes per second of one request. */
   rate: number;
+  /** Entries per batch. Each costs the node several requests, which outweigh a small file's bytes on a slow link. */
+  batchEntries: number;
 }
 
 /** A file or folder to upload. */
@@ -57,6 +59,8 @@ const SMALLEST_PIECE = 262_144;
 /** Maximum chunk size in bytes, which limits how much must be resent after an interruption. */
 const GREATEST_PIECE = 33_554_432;
 const PIECE_TIMEOUT_MS = 120_000;
+/** After a batch that is answered in this time, one of twice the size fits in the timeout. */
+const QUICK_BATCH_MS = PIECE_TIMEOUT_MS / 4;
 const RETRY = { minMs: 2_000, maxMs: 15_000 };
 /** An upload fails after this many attempts without progress, which take about ten minutes. */
 const MAX_ATTEMPTS = 40;
@@ -84,7 +88,8 @@ export function startUploads(chosen: readonly PendingUpload[], at: RemoteDirecto
   if (running === 0 && uploads.value?.problems.length === 0) uploads.value = undefined;
   const bytes = chosen.reduce((total, { file }) => total + file.size, 0);
   change(({ files, bytes: more }) => ({ files: files + chosen.length, bytes: bytes + more }));
-  waiting = waiting.concat(listEntries(chosen, { at, isNew, stop: stopping.signal, startedAtMs: Date.now(), rate: 0 }));
+  const job = { at, isNew, stop: stopping.signal, startedAtMs: Date.now(), rate: 0, batchEntries: MAX_BATCH_ENTRIES };
+  waiting = waiting.concat(listEntries(chosen, job));
   while (running < MAX_CONCURRENT_UPLOADS && waiting.length > 0) void work();
 }
 
@@ -141,7 +146,7 @@ function takeBatch(queue: Entry[]): Entry[] {
   let bytes = 0;
   const end = queue.findIndex(({ job, file, name }, index) => {
     bytes += file.size + name.length * JSON_CHARACTER_BYTES + JSON_ENTRY_BYTES;
-    return job !== queue[0]?.job || index === MAX_BATCH_ENTRIES || bytes > chooseRequestBytes(job, MAX_BATCH_BYTES);
+    return job !== queue[0]?.job || index === job.batchEntries || bytes > chooseRequestBytes(job, MAX_BATCH_BYTES);
   });
   return queue.splice(0, end === -1 ? queue.length : end);
 }
@@ -223,6 +228,8 @@ async function sendBatch(
       contents.reduce((total, { byteLength }) => total + byteLength, 0),
       began,
     );
+    if (performance.now() - began < QUICK_BATCH_MS)
+      job.batchEntries = Math.min(MAX_BATCH_ENTRIES, Math.max(job.batchEntries, 2 * sent.length));
     for (const [position, { entry }] of sent.entries()) {
       const failure = failures[position];
       if (failure) errors.set(entry, new RequestFailedError(failure.status, failure.message));
@@ -230,6 +237,7 @@ async function sendBatch(
   } catch (error) {
     if (error instanceof RequestFailedError && NO_BATCH.includes(error.status)) return undefined;
     const isCut = !(error instanceof RequestFailedError) || error.isUnanswered;
+    if (isCut) job.batchEntries = Math.ceil(sent.length / 4);
     for (const { entry } of sent) errors.set(entry, isCut ? new RequestFailedError(0, NO_ANSWER) : error);
   }
   return errors;
