@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { queryObjects } from 'node:v8';
 import ssh2 from 'ssh2';
 import { Archive } from './archive.ts';
 import { RemoteFiles } from './remote-files.ts';
@@ -13,6 +14,8 @@ import { Uploads } from './uploads.ts';
 test('A43: an endless listing is truncated, and entries that name other directories are dropped', async (t) => {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const hostKeys = [privateKey.export({ type: 'sec1', format: 'pem' })];
+  const stalled = Promise.withResolvers<void>();
+  let stallingRequests = 0;
   const server = new ssh2.Server({ hostKeys }, (client) => {
     client.on('error', () => undefined);
     client.on('authentication', (context) => context.accept());
@@ -25,7 +28,11 @@ test('A43: an endless listing is truncated, and entries that name other director
         sftp.on('REALPATH', (id, filename) => sftp.name(id, [{ filename, longname: '', attrs }]));
         sftp.on('OPENDIR', (id, path) => sftp.handle(id, Buffer.from(path)));
         const none = [{ filename: '..', longname: '', attrs }];
-        sftp.on('READDIR', (id, folder) => sftp.name(id, folder.toString() === '/empty' ? none : names));
+        sftp.on('READDIR', (id, folder) => {
+          if (folder.toString() === '/stalling' && (stallingRequests += 1) > 50) stalled.resolve();
+          else sftp.name(id, folder.toString() === '/empty' ? none : names);
+        });
+        sftp.on('STAT', (id, path) => (path === '/own' ? sftp.attrs(id, attrs) : sftp.status(id, 2)));
         sftp.on('CLOSE', (id) => sftp.status(id, 0));
       }),
     );
@@ -45,6 +52,11 @@ test('A43: an endless listing is truncated, and entries that name other director
   assert.deepEqual([entries.length, isCut], [10_000, true]);
   assert.ok(entries.every(({ name }) => name === 'own'));
   assert.deepEqual(await files.list('/empty'), { path: '/empty', entries: [], isCut: true });
+  // Entries beyond the limit must not stay in memory while other answers are outstanding.
+  files.list('/stalling').catch(() => undefined);
+  await stalled.promise;
+  const held = queryObjects((await files.stat('/own')).constructor, { format: 'count' });
+  assert.ok(held < 11_000, `${held} entries are in memory`);
   // Pending requests must settle when the node disconnects.
   const closing = assert.rejects(files.read('/own', 0).next(), /connection to the node was lost/);
   client.destroy();

@@ -272,24 +272,27 @@ export class RemoteFiles {
   }
 
   async #readDirectory(handle: Buffer): Promise<{ found: FileEntryWithStats[]; isCut: boolean }> {
-    const readSome = (): Promise<FileEntryWithStats[] | undefined> =>
-      this.#request((done) =>
-        this.#sftp.readdir(handle, (error, list) => (isEnd(error) ? done(null, undefined) : done(error, list))),
-      );
     const found: FileEntryWithStats[] = [];
     let [received, isComplete] = [0, false];
+    // Each answer is cut to the limit as it arrives, because a malicious node can put 20,000 entries in every one.
+    const readSome = async (): Promise<'more' | 'end'> => {
+      const some = await this.#request<FileEntryWithStats[] | undefined>((done) =>
+        this.#sftp.readdir(handle, (error, list) => (isEnd(error) ? done(null, undefined) : done(error, list))),
+      );
+      if (some === undefined) return 'end';
+      received += some.length || NO_NAME;
+      for (const { filename, attrs } of some) {
+        // Drop extended attributes and the long name, whose size the node controls.
+        if (isEntryName(filename) && found.length < MAX_ENTRIES)
+          found.push({ filename, longname: '', attrs: Object.assign(attrs, { extended: {} }) });
+      }
+      return 'more';
+    };
     for (let count = FIRST_READDIRS; !isComplete && received < MAX_ENTRIES; count = LATER_READDIRS) {
       for (const answer of await Promise.allSettled(Array.from({ length: count }, readSome))) {
+        if (answer.status === 'fulfilled') isComplete ||= answer.value === 'end';
         // A server may refuse to read beyond the end.
-        if (answer.status === 'rejected' && !isComplete) throw answer.reason;
-        const some = answer.status === 'fulfilled' ? answer.value : undefined;
-        if (some === undefined) isComplete = true;
-        else received += some.length || NO_NAME;
-        for (const { filename, attrs } of some ?? []) {
-          // Drop extended attributes and the long name, whose size the node controls.
-          if (isEntryName(filename) && found.length < MAX_ENTRIES)
-            found.push({ filename, longname: '', attrs: Object.assign(attrs, { extended: {} }) });
-        }
+        else if (!isComplete) throw answer.reason;
       }
     }
     return { found, isCut: received >= MAX_ENTRIES };
