@@ -97,6 +97,21 @@ test('a CSV of several pages has one header, and is refused before its first lin
   );
 });
 
+test('a CSV that an error cuts short ends in a field that no strict parser accepts', async () => {
+  const rows = ['bob', 'eve'].map((name) => ({ users: [{ name }], targets: [{}] }));
+  const send = async ({ pageToken, maxListed }) => {
+    if (pageToken !== '') throw new Error('the registry is down');
+    return admin.GetAccessReportResponse.fromPartial({ summary, rows, nextPageToken: maxListed === 0 ? '1' : '' });
+  };
+  let text = '';
+  const question = admin.GetAccessReportRequest.fromPartial({});
+  await assert.rejects(
+    exportReportCsv(send, question, 'nodes', (added) => (text += added)),
+    /registry is down/,
+  );
+  assert.match(text, /"bob".*\r\n"error: [^"]*incomplete[^"]*$/);
+});
+
 test('a day stands for all of that day, and a time for one moment', () => {
   const nowMs = new Date(2026, 2, 30, 12).getTime();
   const day = { at: '', since: new Date(2026, 2, 29).toISOString(), until: new Date(2026, 2, 30).toISOString() };

@@ -19,6 +19,9 @@ const TARGET_COLUMNS = { nodes: 'site,node', summary: 'node_count' } as const;
 const RULE_COLUMNS =
   'scope,ports,kubernetes_groups,conditions,expires,request,approved_by,reason,approvers,max_duration,published_at,notices,database_roles,databases';
 
+/** The last line of a CSV that an error has cut short. Its quote stays open, so that parsers reject the file. */
+const CUT_SHORT = '"error: this report is incomplete\r\n';
+
 export class CsvTooLongError extends Error {}
 
 /**
@@ -46,6 +49,9 @@ export async function exportReportCsv(
     if (!isFirst) batches.next();
     for (const text of batches) write(text);
     isFirst = false;
+  }).catch((error: unknown) => {
+    if (!isFirst) write(CUT_SHORT);
+    throw error;
   });
 }
 
