@@ -74,7 +74,8 @@ export function describeDial(dial: DialSummary, { labels, approvedRequests }: Di
     appHost: dial.appHost,
     share: isShareSite(dial.leaf) && findDialledApp(dial.userRequest),
     grantOnly,
-    probe: grant?.isProbe,
+    // Probes are sealed, so an agent cannot hide any other connection from the list of sessions.
+    probe: seal !== undefined && grant?.isProbe,
     delegate: dial.delegation?.name,
     publishedKey: dial.key?.name,
     ...describeGrant(grant),
