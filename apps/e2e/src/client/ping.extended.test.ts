@@ -8,7 +8,7 @@ import { findRelease, freeAddress, releaseCommand } from '@xylem/testkit';
 import { startPingedRoute } from './pinged-route.ts';
 
 const POLICY = `rules:
-  - { name: all, allow: [everyone], leaves: ['*'], nodes: ['echo', 'shell', 'closed'] }
+  - { name: all, allow: [everyone], leaves: ['*'], nodes: ['echo', 'shell', 'closed', 'shop'] }
   - { name: recorded, record: [everyone], leaves: ['*'], nodes: ['shell:22', 'shell:2222'] }
 `;
 const LEGS = {
@@ -34,6 +34,7 @@ async function startNodes(t: TestContext) {
     { name: 'echo', ports: await at(7, 8) },
     { name: 'secret', ports: await at(7) },
     { name: 'shell', ports: await at(22, 2222) },
+    { name: 'shop', ports: await at(3306) },
     { name: 'closed', ports: [{ port: 7, address: await freeAddress() }] },
   ];
   return { seen, agent: { config: { nodes } } };
@@ -67,6 +68,7 @@ test('xylem ping follows the rules, sends the node nothing, and explains each fa
   // An SSH session would have sent the node an identification string, to read its host key.
   for (const node of ['shell.berlin', 'shell.berlin:2222']) assert.ok(await route.findSlowest([], node));
   await fails('secret.berlin:7', 77, /not accessible to you/);
+  assert.match((await route.ping('shop', '-c', '1')).out, /node shop.berlin was not measured, because MySQL/);
   assert.deepEqual(seen, { connections: 4, bytes: 0 });
   await fails('closed.berlin', 69, /refused the connection/);
   await fails('echo.berlin:9', 68, /was not found/);

@@ -12,6 +12,7 @@ import type { NetworkGate } from '@xylem/agent/networks/gate';
 import { nodeDialFailure, timeNodeHandshake } from '@xylem/agent/nodes/connect';
 import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
 import { GrantOnlyEndpoint, NodeEndpoint } from '@xylem/agent/nodes/endpoints';
+import { DATABASE_PORTS } from '@xylem/agent/nodes/list';
 import type { NodeList } from '@xylem/agent/nodes/list';
 import type { OwnerGate } from '@xylem/agent/owner/gate';
 import type { NodeProtocol, OpenedNode } from '@xylem/agent/protocols/protocol';
@@ -360,8 +361,8 @@ export class TunnelDialHandler {
         return { ...withoutNode, side: new GrantOnlyEndpoint(), id };
       case 'probe': {
         // UDP has no handshake, and MySQL blocks a host that abandons many, which would lock every user out.
-        const isSkipped = isUdp(target.port) || target.databaseProtocol === 'mysql';
-        const timed = isSkipped ? undefined : await timeNodeHandshake({ ...route, signal });
+        const isMysql = target.databaseProtocol === 'mysql' || target.port === DATABASE_PORTS.mysql;
+        const timed = isUdp(target.port) || isMysql ? undefined : await timeNodeHandshake({ ...route, signal });
         if (timed?.kind !== 'failed')
           return { ...withoutNode, ...timed, side: new GrantOnlyEndpoint(), id, isProbe: true };
         share.release();
