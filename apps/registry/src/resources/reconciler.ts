@@ -11,7 +11,7 @@ import { PolicyStore } from '../access/policy/policies.ts';
 import type { PolicyView } from '../access/policy/policy-view.ts';
 import { mergeTransactions, planWrite, retryOnConflict } from '../store/transaction.ts';
 import { getRuleDefaults } from '../accounts/workloads/workload-rules.ts';
-import { findUserExcess, measureUsers } from '../accounts/users/user-capacity.ts';
+import { findUserExcess, measureAdditions, measureUsers } from '../accounts/users/user-capacity.ts';
 import { findInstance, readDeployment } from './deployed.ts';
 import type { Deployment } from './deployed.ts';
 import { deleteJournals, writeJournal } from './journal.ts';
@@ -301,11 +301,17 @@ export class ResourceReconciler {
   }
 }
 
-function findExcessUsers({ changes }: Plan, { users }: Deployment): string | undefined {
+function findExcessUsers({ changes, outcome }: Plan, { users }: Deployment): string | undefined {
   const written = changes.filter(({ action }) => action !== 'adopt');
-  const measure = (side: 'before' | 'after'): number =>
-    measureUsers(written.map((change) => change[side]).filter(isUserResource));
-  const excess = findUserExcess(measureUsers([...users.values()]), measure('after') - measure('before'));
+  const policy = outcome.get('Policy/policy');
+  const added = measureAdditions(
+    written.map(({ before, after }) => [
+      isUserResource(before) ? before : undefined,
+      isUserResource(after) ? after : undefined,
+    ]),
+    policy?.kind === 'Policy' ? policy.text : '',
+  );
+  const excess = findUserExcess(measureUsers([...users.values()]), added);
   return excess && explainError(excess);
 }
 

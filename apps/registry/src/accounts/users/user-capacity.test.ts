@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { scaleToHeap } from '../../store/v8-heap.ts';
-import { findUserExcess, measureUsers } from './user-capacity.ts';
+import { findUserExcess, measureAdditions, measureUsers } from './user-capacity.ts';
 
 const MIB = 2 ** 20;
 
@@ -15,6 +15,29 @@ test('only a change that adds users or groups beyond the limit is refused', () =
   ] as const;
   for (const [held, added, isRefused] of cases)
     assert.equal(findUserExcess(held, added, 100) !== undefined, isRefused, `${held} + ${added}`);
+});
+
+test('a change that removes access is no addition', () => {
+  const policy = `rules:
+  - { name: all, allow: [group:ops], sites: ['*'], nodes: ['*'] }
+  - { name: out, deny: [group:suspended], sites: ['*'], nodes: ['*'] }`;
+  const before = { groups: ['dev'], sshKeys: ['old'] };
+  const cases = [
+    [{ groups: ['dev', 'ops'] }, true],
+    [{ groups: ['dev', 'ops', 'suspended'] }, true],
+    [{ groups: ['dev', 'suspended'] }, false],
+    [{ groups: ['dev', 'ops'], disabled: true }, false],
+    [{ groups: ['former-staff'] }, false],
+    [{ sshKeys: ['replacement'] }, false],
+  ] as const;
+  for (const [change, isAddition] of cases)
+    assert.equal(
+      measureAdditions([[before, { ...before, ...change }]], policy) > 0,
+      isAddition,
+      JSON.stringify(change),
+    );
+  assert.ok(measureAdditions([[undefined, before]]) > 0);
+  assert.ok(measureAdditions([[before, undefined]]) < 0);
 });
 
 test('groups from single sign-on count like assigned ones', () => {

@@ -1,7 +1,7 @@
 import { GROUP_NAME_RULE, USER_NAME_RULE, formatGroupList, isGroupName, suggest } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
-import { USERS_PREFIX, userKey, isUserName } from '@xylem/pki';
+import { POLICY_KEY, USERS_PREFIX, userKey, isUserName } from '@xylem/pki';
 import type { TransactionStep, VersionedRecord } from '@xylem/pki';
 import { parseLogin } from '@xylem/policy';
 import { ADMIN_PREFIX } from '../../certificates/ca/own-identity.ts';
@@ -12,7 +12,7 @@ import { requireValidUser } from './callers.ts';
 import { readSshKeys } from './ssh-key.ts';
 import { describeEffect, describeUserChange, summarizeUserChange } from './user-change.ts';
 import { applyUserEdit, checkMayHavePassword, editEmail } from './user-edit.ts';
-import { findUserExcess, measureUsers } from './user-capacity.ts';
+import { findUserExcess, measureAdditions, measureUsers } from './user-capacity.ts';
 import type { UserEdit } from './user-edit.ts';
 import { beginUserTransaction } from './user-transaction.ts';
 import type { UserRevocation, UserTransaction, UserView } from './user-transaction.ts';
@@ -20,6 +20,7 @@ import { describeWithdrawals } from './user-withdrawals.ts';
 import { DISABLING_REASON, REMOVAL_REASON } from '../../store/records/user-state-record.ts';
 import { getServiceAccountId } from '../../store/records/workload-records.ts';
 import { decodeGroup } from '../../store/records/migration/user-encodings.ts';
+import { decodePolicyRecord } from '../../store/records/policy-record.ts';
 import { RESERVED_NAMES, decodeUser, extractSshKey } from '../../store/records/user-record.ts';
 import type { Passkey, PasswordHash, PublicationRecord, UserRecord } from '../../store/records/user-record.ts';
 import { Collection } from '../../store/collection.ts';
@@ -397,10 +398,10 @@ export class UserStore {
   /** `xylem apply` checks its whole plan instead. */
   #checkCapacity(before: UserRecord | undefined, after: UserRecord): void {
     const { store, isPartOfPlan } = this.#deps;
-    const isAddition = before === undefined || (!after.disabled && after.groups.length > before.groups.length);
-    if (!isAddition || isPartOfPlan === true) return;
-    const held = measureUsers(store.mirror.decodeUnder(USERS_PREFIX, decodeUser));
-    const excess = findUserExcess(held, measureUsers([after]) - measureUsers([before]));
+    if (isPartOfPlan === true) return;
+    const added = measureAdditions([[before, after]], store.mirror.decode(POLICY_KEY, decodePolicyRecord)?.yaml);
+    if (added <= 0) return;
+    const excess = findUserExcess(measureUsers(store.mirror.decodeUnder(USERS_PREFIX, decodeUser)), added);
     if (excess !== undefined) throw excess;
   }
 

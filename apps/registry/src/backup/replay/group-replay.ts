@@ -2,12 +2,13 @@
 import { isDeepStrictEqual } from 'node:util';
 import { formatGroupList } from '@xylem/base';
 import type { Policy } from '@xylem/policy';
+import { listRestrictingGroups } from '../../access/policy/named-groups.ts';
 import type { SignOnChange } from '../../accounts/users/user-change.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 import { MAX_GROUPS } from '../../accounts/users/users.ts';
 import { proveMembership } from './migration/text-memberships.ts';
 import type { TextMembership } from './migration/text-memberships.ts';
-import { getGroupEffect, listRestrictingGroups } from './policy-effect.ts';
+import { getGroupEffect } from './policy-effect.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
 import { isListed } from './text-list.ts';

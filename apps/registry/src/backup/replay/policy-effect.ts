@@ -4,6 +4,7 @@ import { matchesLabelSelector } from '@xylem/policy/labels';
 import type { Labels } from '@xylem/policy/labels';
 import { isRestrictingRule, listSubjectUses, matchesSubject, resolvePrincipals } from '@xylem/policy';
 import type { Policy, Rule, Subject } from '@xylem/policy';
+import { listGroups } from '../../access/policy/named-groups.ts';
 import { decodeUser } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 import type { RestoredStore } from './restored-store.ts';
@@ -45,11 +46,6 @@ function selects({ labels: selector = [] }: Rule, labels: Labels): boolean {
   return selector.some((requirement) => matchesLabelSelector([requirement], labels));
 }
 
-/** Returns the groups that restrict their members. */
-export function listRestrictingGroups({ rules, requireMfa = [] }: Policy): readonly string[] {
-  return listGroups([...rules.filter(isRestrictingRule).flatMap((rule) => rule.subjects), ...requireMfa]);
-}
-
 export function listNamedGroups(policy: Policy): readonly string[] {
   return listGroups(listSubjectUses(policy).map(({ subject }) => subject));
 }
@@ -64,10 +60,6 @@ export function nameUsers(store: RestoredStore, mayGain: (user: UserRecord) => b
   const users = [...store.list(USERS_PREFIX, decodeUser).values()].filter((user) => !user.disabled && mayGain(user));
   const names = users.map(({ name }) => `user/${name}`).sort();
   return names.length === 0 ? '' : `; these users may gain access: ${names.join(', ')}`;
-}
-
-function listGroups(subjects: readonly Subject[]): readonly string[] {
-  return [...new Set(subjects.flatMap((subject) => (subject.kind === 'group' ? [subject.group] : [])))];
 }
 
 function combine(rules: readonly Rule[], alsoGrants: boolean, alsoRestricts: boolean): PolicyEffect {
