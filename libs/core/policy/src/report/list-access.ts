@@ -41,6 +41,8 @@ export function* listAccess(
   const rows: ReportRow[] = [];
   for (const groups of Map.groupBy(grouper.groups, ({ allowing }) => identifySource(allowing.source)).values()) {
     const open = new Map<RowUsers, Map<string, OpenRow>>();
+    // Rows that sort alike keep this order, and registries of different releases may serve pages of one report.
+    const found: OpenRow[] = [];
     for (const group of groups) {
       const { source } = group.allowing;
       const byPeriod = [...Map.groupBy(group.targets, ({ period }) => periodKey(period)).values()];
@@ -51,11 +53,13 @@ export function* listAccess(
           if (users.length === 0) continue;
           const byTerms = open.getOrInsertComputed(users, () => new Map<string, OpenRow>());
           const row = byTerms.getOrInsert(describeTerms(terms), { source, terms, users, targets: [] });
-          yield count(targets.length + (row.targets.push(targets) === 1 ? ENTRIES_PER_ROW : 0));
+          const isNew = row.targets.push(targets) === 1;
+          if (isNew) found.push(row);
+          yield count(targets.length + (isNew ? ENTRIES_PER_ROW : 0));
         }
       }
     }
-    for (const row of open.values().flatMap((byTerms) => byTerms.values())) yield void rows.push(closeRow(row));
+    for (const row of found) yield void rows.push(closeRow(row));
   }
   return rows;
 }
