@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { streamAccessReport } from '@xylem/audit/access-report';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { buildSizedPolicy, buildSizedRecords, scaleDeployment } from '@xylem/testkit/sized-deployment';
-import { AdminService, ResourceService, admin as wire, resources } from '@xylem/wire/admin';
+import { AdminService, ResourceService, admin as wire, fetchAllPages, resources } from '@xylem/wire/admin';
 import { startSizedRegistry } from './testing/request-cost/sized-registry.ts';
 
 test("ten times the usual deployment fits the chart's memory", async (t) => {
@@ -28,6 +28,12 @@ test("ten times the usual deployment fits the chart's memory", async (t) => {
     const counted = await count(5, ({ userCount }) => userCount);
     assert.ok(counted > 500_000);
     assert.equal(await count(0, ({ users }) => users.length), counted);
+  });
+
+  await t.test('every page of users fits the 4 MiB that clients accept', async () => {
+    const pages = await fetchAllPages((page) => admin.unary(AdminService.listUsers, { ...page, name: '' }, WAIT_MS));
+    assert.equal(pages.flatMap(({ users }) => users).length, size.users);
+    for (const page of pages) assert.ok(wire.ListUsersResponse.encode(page).finish().length < 4 * 2 ** 20);
   });
 
   await t.test('an export differs in nothing', async () => {

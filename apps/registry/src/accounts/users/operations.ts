@@ -215,12 +215,13 @@ function userToWire(record: UserRecord, services: Services): admin.User {
   const { totp, recoveryCodes } = services.factors.peek(record.name);
   const { name, groups, external, sshKeys, disabled, logins = [], passkeys, invitation } = record;
   const all = getUserGroups({ ...record, disabled: false }, context.nowMs);
+  const assigned = new Set(groups);
   return {
     name,
     groups: [...groups],
     hasPassword: hasUsablePassword(record),
     disabled,
-    externalGroups: all.filter((group) => !groups.includes(group)),
+    externalGroups: all.filter((group) => !assigned.has(group)),
     issuer: external?.issuer ?? '',
     sshKeys: [...sshKeys],
     details: {

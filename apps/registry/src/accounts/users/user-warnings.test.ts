@@ -20,16 +20,23 @@ rules:
     requestable: { approvers: ['group:approvers'], maxDuration: 1h }
 `;
 
-function warningsFor(group: string): readonly string[] {
+function warningsFor(...groups: string[]): readonly string[] {
   const outcome = readPolicy(POLICY);
   assert.ok(outcome.ok, JSON.stringify(outcome));
-  const record: Partial<UserRecord> = { name: 'bob', groups: [group], disabled: false, passkeys: [], sshKeys: [] };
+  const record: Partial<UserRecord> = { name: 'bob', groups, disabled: false, passkeys: [], sshKeys: [] };
   return findUserWarnings(record as UserRecord, { policy: outcome.policy, hasSingleSignOn: true, nowMs: 0 });
 }
 
 for (const group of 'admins auditors mfa allowed denied recorded sealed requesters approvers'.split(' ')) {
   test(`does not say that group ${group} grants nothing`, () => assert.deepEqual(warningsFor(group), []));
 }
+
+test('hundreds of unnamed groups give four warnings, and a likely mistake comes first', () => {
+  const warnings = warningsFor(...Array.from({ length: 200 }, (_, index) => `team${index}`), 'Denied');
+  assert.equal(warnings.length, 4);
+  assert.match(warnings[0], /group Denied.*did you mean denied\?$/);
+  assert.match(warnings[3], /^no policy rule names 198 more of bob's groups/);
+});
 
 const password = { hash: 'usable' };
 const external = { groups: [], untilMs: Infinity };

@@ -8,7 +8,15 @@ import { canSignIn } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 import { getServiceAccountId } from '../../store/records/workload-records.ts';
 
-const namedGroupsCache = new WeakMap<Policy, ReadonlySet<string>>();
+/** A list of users carries each user's warnings, and a user can be in hundreds of groups. */
+const MAX_GROUP_WARNINGS = 3;
+
+interface NamedGroups {
+  readonly names: ReadonlySet<string>;
+  readonly byLowerCase: ReadonlyMap<string, string>;
+}
+
+const namedGroupsCache = new WeakMap<Policy, NamedGroups>();
 
 /** Returns one line for each likely mistake in an enabled user's groups and credentials. */
 export function findUserWarnings(record: UserRecord, context: AccountContext): string[] {
@@ -19,15 +27,7 @@ export function findUserWarnings(record: UserRecord, context: AccountContext): s
 export function explainUserWarnings(record: UserRecord, context: AccountContext): Explanation[] {
   if (record.disabled) return [];
   const { name, groups, invitation } = record;
-  const named = namedGroups(context.policy);
-  const warnings = groups
-    .filter((group) => !named.has(group))
-    .map((group) => {
-      const meant = group.toLowerCase().replace(/^group:/, '');
-      const similar = [...named].find((other) => other.toLowerCase() === meant);
-      const remedy = similar === undefined ? 'check the name, or add a rule' : `did you mean ${similar}?`;
-      return explain(`no policy rule names group ${formatGroupList([group])}, so it grants ${name} nothing`, remedy);
-    });
+  const warnings = explainUnnamedGroups(name, groups, context.policy);
   if (canSignIn(record, context) || getServiceAccountId(record) !== undefined) return warnings;
   const cause = invitation === undefined ? 'no password, passkey, SSH key or single sign-on' : 'the link has expired';
   const reset = suggest('reset-user', name, 'to create a link,', `create a link with: xylem users reset ${name}`);
@@ -53,12 +53,25 @@ export function findLastAdminWarnings(
   ];
 }
 
-function namedGroups(policy: Policy): ReadonlySet<string> {
-  const cached = namedGroupsCache.get(policy);
-  if (cached !== undefined) return cached;
-  const groups = new Set(
-    listSubjectUses(policy).flatMap(({ subject }) => (subject.kind === 'group' ? [subject.group] : [])),
-  );
-  namedGroupsCache.set(policy, groups);
-  return groups;
+/** Groups whose names resemble one in the policy come first, because they are the most likely mistakes. */
+function explainUnnamedGroups(user: string, groups: readonly string[], policy: Policy): Explanation[] {
+  const { names, byLowerCase } = indexNamedGroups(policy);
+  const unnamed = groups
+    .filter((group) => !names.has(group))
+    .map((group) => ({ group, similar: byLowerCase.get(group.toLowerCase().replace(/^group:/, '')) }))
+    .toSorted((a, b) => Number(a.similar === undefined) - Number(b.similar === undefined));
+  const warnings = unnamed.slice(0, MAX_GROUP_WARNINGS).map(({ group, similar }) => {
+    const remedy = similar === undefined ? 'check the name, or add a rule' : `did you mean ${similar}?`;
+    return explain(`no policy rule names group ${formatGroupList([group])}, so it grants ${user} nothing`, remedy);
+  });
+  const others = unnamed.length - warnings.length;
+  if (others === 0) return warnings;
+  return [...warnings, explain(`no policy rule names ${others} more of ${user}'s groups`, 'check the names, or add rules')];
+}
+
+function indexNamedGroups(policy: Policy): NamedGroups {
+  return namedGroupsCache.getOrInsertComputed(policy, () => {
+    const names = listSubjectUses(policy).flatMap(({ subject }) => (subject.kind === 'group' ? [subject.group] : []));
+    return { names: new Set(names), byLowerCase: new Map(names.map((name) => [name.toLowerCase(), name])) };
+  });
 }
