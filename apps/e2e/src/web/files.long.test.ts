@@ -222,6 +222,21 @@ describe('files and terminals', () => {
     assert.ok(requests.length <= 7, requests.join('\n'));
   });
 
+  test('a large folder is shown in pages, and its search covers all of them', async () => {
+    const folder = fs.mkdtempSync(join(deployment.directory, 'large-'));
+    for (let index = 0; index < 250; index += 1) fs.writeFileSync(join(folder, `File-${index}`), '');
+    await open(folder);
+    await button('Next').click();
+    await page.getByText('101–200 of 250').waitFor();
+    assert.equal(await page.getByRole('rowheader').first().textContent(), 'File-100');
+    await assertAccessible(page, 'a large folder');
+    await page.getByRole('searchbox').fill('file-249');
+    await button('Delete File-249').click();
+    await button('Delete').click();
+    await page.getByText('No names match “file-249”').waitFor();
+    assert.equal(fs.existsSync(join(folder, 'File-249')), false);
+  });
+
   const MIXED = { 'a/b/small': 10, 'a/empty': 0, 'a/nothing/': 0, 'c/large': 600_000, medium: 100_000 };
 
   test('a batch whose answer is lost is repeated, and its files do not count as taken', async () => {

@@ -1,7 +1,7 @@
 import { useSignal } from '@preact/signals';
 import { escapeUnprintable } from '@xylem/base';
 import type { Listing, RemoteEntry, FilesLogin } from '@xylem/ssh/proxy/files/messages';
-import { useEffect, useRef } from 'preact/hooks';
+import { useEffect, useMemo, useRef } from 'preact/hooks';
 import { formatSize } from '../connections/rates.ts';
 import { sessionUrl, apiRequest, session } from '../session.ts';
 import { AccountMenu } from '../terminals/account-menu.tsx';
@@ -11,10 +11,11 @@ import { lastLogin, rememberLogin } from '../terminals/logins.ts';
 import type { NodeCredentials } from '../terminals/tab.ts';
 import { useFailure } from '../ui/action.ts';
 import { Icon } from '../ui/icon.tsx';
+import { PagedTable } from '../ui/paged-table.tsx';
 import { Problem } from '../ui/problem.tsx';
 import { ONCE, useQuery } from '../ui/query.tsx';
 import { Empty, LoadingIndicator } from '../ui/screen.tsx';
-import { Table } from '../ui/table.tsx';
+import { Search } from '../ui/search.tsx';
 import { formatDateTime } from '../ui/time.ts';
 import { askForName, confirmDeletion, deleteEntry, fetchListing, uploadFiles } from './changes.tsx';
 import { join, linkTo, currentDirectory, fileApiUrl, formatHost } from './location.ts';
@@ -176,9 +177,12 @@ function UploadButton({ onChosen }: { readonly onChosen: (chosen: readonly Pendi
 }
 
 const KINDS = { folder: 0, file: 1, other: 1 } as const;
+const NAME_ORDER = new Intl.Collator(undefined, { numeric: true });
+const HEADINGS = ['Name', 'Size', 'Modified', { unseen: 'Actions' }];
+const PAGE_SIZE = 100;
 
 function Entries({ at, listing: { entries, isCut } }: { readonly at: RemoteDirectory; readonly listing: Listing }) {
-  const status = useSignal('');
+  const [status, search] = [useSignal(''), useSignal('')];
   const [problem, report] = useFailure();
   const remove = async (entry: RemoteEntry): Promise<void> => {
     if (!(await confirmDeletion(at, entry))) return;
@@ -188,11 +192,15 @@ function Entries({ at, listing: { entries, isCut } }: { readonly at: RemoteDirec
     report(failure);
     status.value = `${failure === undefined ? 'Deleted' : 'Could not delete'} ${entry.name}.`;
   };
-  const sorted = entries.toSorted(
-    (a, b) => KINDS[a.kind] - KINDS[b.kind] || a.name.localeCompare(b.name, undefined, { numeric: true }),
+  const sorted = useMemo(
+    () => entries.toSorted((a, b) => KINDS[a.kind] - KINDS[b.kind] || NAME_ORDER.compare(a.name, b.name)),
+    [entries],
   );
+  const text = search.value.trim().toLowerCase();
+  const found = sorted.filter(({ name }) => name.toLowerCase().includes(text));
   return (
     <>
+      {(entries.length > PAGE_SIZE || search.value !== '') && <Search label="Search this folder" text={search} />}
       <p class="file-status dim" aria-live="polite">
         {escapeUnprintable(status.value)}
       </p>
@@ -201,12 +209,12 @@ function Entries({ at, listing: { entries, isCut } }: { readonly at: RemoteDirec
         <Empty title="This folder is empty">
           <p>Drop files or folders here.</p>
         </Empty>
+      ) : found.length === 0 ? (
+        <Empty title={`No names match “${search.value}”`}> </Empty>
       ) : (
-        <Table label="Files" headings={['Name', 'Size', 'Modified', { unseen: 'Actions' }]}>
-          {sorted.map((entry) => (
-            <Row key={entry.name} at={at} entry={entry} onDelete={() => void remove(entry)} />
-          ))}
-        </Table>
+        <PagedTable key={text} label="Files" kind="" headings={HEADINGS} items={found} size={PAGE_SIZE}>
+          {(entry) => <Row key={entry.name} at={at} entry={entry} onDelete={() => void remove(entry)} />}
+        </PagedTable>
       )}
       {isCut && <p class="more">The folder has more than {entries.length} entries. Use a terminal to list them all.</p>}
     </>
