@@ -31,8 +31,8 @@ export function listScreenRows(scene: Scene, ui: WebUi): readonly PathRow[] {
     xylem: async (trial) => {
       const page = await ui.newPage(trial);
       await timeLoad(trial, page, `${ui.origin}/${screen}`, `document.querySelector('nav') && ${IS_PAINTED}`);
-      // Some of the generated groups are in no rule.
-      const alerts = page.locator('main [role=alert]', { hasNotText: 'No policy rule names group' });
+      // Some of the generated groups are in no rule, and the generated users have no password.
+      const alerts = page.locator('main [role=alert]', { hasNotText: /No policy rule names|has no way to sign in/ });
       assert.equal((await alerts.allTextContents()).join(''), '');
     },
     peer,
