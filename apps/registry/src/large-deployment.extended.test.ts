@@ -30,10 +30,10 @@ test("ten times the usual deployment fits the chart's memory", async (t) => {
     assert.equal(await count(0, ({ users }) => users.length), counted);
   });
 
-  await t.test('every page of users fits the 4 MiB that clients accept', async () => {
+  await t.test('users in hundreds of groups come in small pages', async () => {
     const pages = await fetchAllPages((page) => admin.unary(AdminService.listUsers, { ...page, name: '' }, WAIT_MS));
     assert.equal(pages.flatMap(({ users }) => users).length, size.users);
-    for (const page of pages) assert.ok(wire.ListUsersResponse.encode(page).finish().length < 4 * 2 ** 20);
+    for (const page of pages) assert.ok(wire.ListUsersResponse.encode(page).finish().length < 2 ** 19);
   });
 
   await t.test('an export differs in nothing', async () => {

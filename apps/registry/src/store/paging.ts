@@ -8,6 +8,8 @@ interface ListSource<Record> {
   readonly decode: RecordDecoder<Record>;
   /** Selects the records to list. Default: all. */
   readonly filter?: (record: Record) => boolean;
+  /** Counts a record's list entries. Each takes time to encode, so a page has fewer records that have many. */
+  readonly countEntries?: (record: Record) => number;
 }
 
 interface Page<Record> {
@@ -18,13 +20,15 @@ interface Page<Record> {
 
 /** Keeps a page well below the 4 MiB that clients accept, however large its records are. */
 const MAX_PAGE_CHARACTERS = 1024 * 1024;
+/** What a list entry counts for, beyond its text. */
+const ENTRY_CHARACTERS = 64;
 
 /**
  * Reads one page, in key order. The token is the last key of the previous page, so records that are added or removed
  * between two pages never cause others to be skipped or repeated. A page size of 0 returns the whole list.
  */
 export async function readPage<Record>(
-  { store, prefix, decode, filter }: ListSource<Record>,
+  { store, prefix, decode, filter, countEntries }: ListSource<Record>,
   { pageSize, pageToken }: { readonly pageSize: number; readonly pageToken: string },
 ): Promise<Page<Record>> {
   const records: Record[] = [];
@@ -37,7 +41,7 @@ export async function readPage<Record>(
       return { records, nextPageToken: lastKey.slice(prefix.length) };
     }
     records.push(record);
-    characters += value.length;
+    characters += value.length + ENTRY_CHARACTERS * (countEntries?.(record) ?? 0);
     lastKey = key;
   }
   return { records, nextPageToken: '' };

@@ -86,7 +86,7 @@ export const USER_OPERATIONS: readonly Operation<Services>[] = [
         return { users: record === undefined ? [] : [toWire(record)], nextPageToken: '' };
       }
       const { records, nextPageToken } = await readPage(
-        { store: context.store, prefix: USERS_PREFIX, decode: decodeUser },
+        { store: context.store, prefix: USERS_PREFIX, decode: decodeUser, countEntries: countGroups },
         request,
       );
       return { users: records.map(toWire), nextPageToken };
@@ -199,6 +199,10 @@ function normalizeName(name: string): string {
 
 function normalizeGroups(groups: readonly string[]): string[] {
   return groups.map((group) => normalizeGroupName(group) ?? group);
+}
+
+function countGroups({ groups, external }: UserRecord): number {
+  return groups.length + (external?.groups.length ?? 0);
 }
 
 function warningContext({ activePolicy, hasSingleSignOn }: Services): AccountContext {
