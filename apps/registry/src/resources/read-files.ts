@@ -10,7 +10,6 @@ import type { Problem, Resource, Source } from './resource.ts';
 import { SCHEMAS } from './schema.ts';
 import type { GroupDeclaration } from './schema.ts';
 import type { DeploymentDeclaration } from './scope.ts';
-import { readSimpleYaml } from './simple-yaml.ts';
 import { getResourceId } from '../store/records/apply-records.ts';
 
 export interface ResourceFile {
@@ -54,7 +53,6 @@ const POLICY_HEADER = /^# xylem policy version [0-9]+\b.*\n/;
 const POLICY_KEYS = ['rules', 'admins'];
 const SECRET_KEY = /pass(?:word|key)|secret|token|api-?keys?|private|totp/i;
 const KINDS = Object.keys(SCHEMAS);
-const NUMEROUS_KINDS = ['User', 'ServiceAccount', 'Group', 'Labels'];
 
 export async function readResourceFiles(files: readonly ResourceFile[]): Promise<ParsedFiles> {
   const reader = new FileReader();
@@ -87,7 +85,7 @@ class FileReader {
   readonly #groups: (GroupDeclaration & { readonly source: Source })[] = [];
   readonly #problems: Problem[] = [];
   /** One copy of the name of each group that a user has. */
-  readonly #groupNames = new Map<YamlValue, string>();
+  readonly #groupNames = new Map<string, string>();
   readonly #pace = createPacer();
   #scope: ParsedFiles['scope'];
   #documents = 0;
@@ -161,7 +159,6 @@ class FileReader {
   }
 
   async #readDocument(text: string, start: Source): Promise<void> {
-    if (await this.#readSimpleDocument(text, start)) return;
     const document = new PolicyDocument(text, POLICY_LIMITS.tokens);
     const value = document.plain();
     const earlier = this.#problems.length;
@@ -171,22 +168,6 @@ class FileReader {
     if (this.#problems.length === earlier) return;
     for (const { line, message } of document.findStrayCharacters())
       this.#problems.splice(earlier, 0, { ...shift(start, line), message });
-  }
-
-  /** Returns false, and adds nothing, unless the document is simple and valid. */
-  async #readSimpleDocument(text: string, start: Source): Promise<boolean> {
-    const { kind, ...fields } = readSimpleYaml(text) ?? {};
-    if (typeof kind !== 'string' || !NUMEROUS_KINDS.includes(kind)) return false;
-    // Many users have the same groups, and the name of a group that an earlier user has is valid.
-    const written = fields['groups'] ?? '';
-    const groups = isList(written) ? written.map((name) => this.#groupNames.get(name)) : [undefined];
-    const areKnown = groups.every((name) => name !== undefined);
-    const data = (await SCHEMAS[kind]?.safeParseAsync(areKnown ? { ...fields, groups: [] } : fields))?.data;
-    if (data === undefined) return false;
-    const source = shift(start, text.startsWith('---') ? 2 : 1);
-    if (areKnown && 'groups' in data) this.#add({ resource: { ...data, groups: sortUnique(groups) }, source });
-    else this.#declare(data, source);
-    return true;
   }
 
   async #readValue(value: YamlValue, document: PolicyDocument, start: Source): Promise<void> {
