@@ -66,7 +66,10 @@ function explainUnnamedGroups(user: string, groups: readonly string[], policy: P
   });
   const others = unnamed.length - warnings.length;
   if (others === 0) return warnings;
-  return [...warnings, explain(`no policy rule names ${others} more of ${user}'s groups`, 'check the names, or add rules')];
+  return [
+    ...warnings,
+    explain(`no policy rule names ${others} more of ${user}'s groups`, 'check the names, or add rules'),
+  ];
 }
 
 function indexNamedGroups(policy: Policy): NamedGroups {
