@@ -114,6 +114,7 @@ async function createAgent(channels?: readonly string[], more: object = {}) {
     store.text += batch.segments.join('');
     store.isFinished = batch.isLast;
     store.emit('stored');
+    return {};
   };
   const tunnels = [{ proxy: 'p1', channel: { upload } }];
   const gateway = new KubectlGateway(
