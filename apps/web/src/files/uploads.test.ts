@@ -1,3 +1,4 @@
+// @test-alone: it replaces the browser's globals, and counts the page's changes from zero.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as settle } from 'node:timers/promises';
