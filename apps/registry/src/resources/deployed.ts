@@ -14,6 +14,7 @@ import {
   decodeScimUser,
   listInactiveNames,
 } from '../accounts/scim/records.ts';
+import type { StoreMirror } from '../store/mirror.ts';
 import { RecordError } from '../store/registry-store.ts';
 import type { RecordDecoder } from '../store/registry-store.ts';
 import { KEYED_HOSTS_PREFIX, decodeKeyedHosts, listKeyedHosts } from '../accounts/users/keyed-hosts.ts';
@@ -57,7 +58,7 @@ export interface Deployment {
   readonly revision: string;
 }
 
-interface Records {
+interface Records extends Partial<Pick<StoreMirror, 'decode'>> {
   get(key: string): string | undefined;
 }
 
@@ -147,8 +148,10 @@ export function findInstance(
       return decodeOpenIdClient(records.get(`${OPENID_CLIENTS_PREFIX}${name}`) ?? '')?.createdAtMs.toString();
     case 'User':
     case 'ServiceAccount':
-    case 'Publication':
-      return viewStoredUser(records, decodeUser(records.get(userKey(user)) ?? '')).state?.id;
+    case 'Publication': {
+      const record = records.decode?.(userKey(user), decodeUser) ?? decodeUser(records.get(userKey(user)) ?? '');
+      return viewStoredUser(records, record).state?.id;
+    }
   }
 }
 

@@ -1,9 +1,14 @@
 import type { KeyValue } from '@xylem/store/types';
+import type { StoreMirror } from './mirror.ts';
 import type { RegistryStore, RecordDecoder } from './registry-store.ts';
 
 /** A list of records under one key prefix. */
 interface ListSource<Record> {
-  readonly store: { scan(...range: Parameters<RegistryStore['scan']>): AsyncIterable<KeyValue> | Iterable<KeyValue> };
+  readonly store: {
+    scan(...range: Parameters<RegistryStore['scan']>): AsyncIterable<KeyValue> | Iterable<KeyValue>;
+    /** Spares decoding the records that it has decoded from the same text. */
+    readonly mirror?: Pick<StoreMirror, 'findDecoded'>;
+  };
   readonly prefix: string;
   readonly decode: RecordDecoder<Record>;
   /** Selects the records to list. Default: all. */
@@ -35,7 +40,7 @@ export async function readPage<Record>(
   let characters = 0;
   let lastKey = '';
   for await (const { key, value } of store.scan(prefix, pageToken)) {
-    const record = decode(value);
+    const record = store.mirror?.findDecoded(key, value, decode) ?? decode(value);
     if (record === undefined || filter?.(record) === false) continue;
     if (pageSize > 0 && (records.length >= pageSize || characters >= MAX_PAGE_CHARACTERS)) {
       return { records, nextPageToken: lastKey.slice(prefix.length) };

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { USERS_PREFIX } from '@xylem/pki';
+import { POLICY_KEY, USERS_PREFIX } from '@xylem/pki';
 import { APPLY_PROGRESS_KEY } from '../../store/records/apply-records.ts';
 import { StoreMirror } from '../../store/mirror.ts';
 import { listStoredValues, openResourceBench } from '../../testing/resource-bench.ts';
@@ -30,3 +30,25 @@ for (const delivery of ['separately', 'together']) {
     assert.deepEqual(policy.getUserGroups('dana'), ['before']);
   });
 }
+
+test('requests see the same policy object until the policy changes, so that what is cached for it is found', (t) => {
+  const mirror = new StoreMirror({ list: () => assert.fail(), openWatch: () => undefined, onLost: () => undefined });
+  const active = new ActivePolicy(mirror, { onUnreadable: (detail) => assert.fail(detail), now: Date.now });
+  t.after(() => [active, mirror].forEach((each) => each.close()));
+  const before = active.requestContext.policy;
+  active.refresh();
+  assert.equal(active.requestContext.policy, before);
+
+  const value = JSON.stringify({
+    version: 1,
+    yaml: 'admins: [dana]\nrules: []',
+    setBy: 'test',
+    setAtMs: 1,
+    text: '0'.repeat(32),
+    history: [],
+  });
+  const events = [{ type: 'put', kv: { key: POLICY_KEY, value, modRevision: 1n } }];
+  mirror.handleWatchEvent({ type: 'watchAdvanced', watch: 0, revision: 1n, events });
+  active.refresh();
+  assert.deepEqual(active.requestContext.policy.admins, [{ kind: 'user', user: 'dana' }]);
+});

@@ -107,9 +107,10 @@ export class ActivePolicy {
   readonly #listeners = new Set<(rules: AccessSnapshot) => void>();
   readonly #subscriptions: readonly (() => void)[];
   readonly #labelReader: SiteLabelReader;
-  #siteLabels: Policy['siteLabels'];
   #rules = NO_RULES;
   #stored = UNSET_POLICY;
+  /** The stored policy with the trusted labels. It is replaced only when either changes, because caches are keyed by it. */
+  #labelled = DENY_ALL_POLICY;
   /** The stored policy and the approved requests from which `#rules` was built. */
   #combined = UNSET_POLICY;
   #approvedRules: readonly Rule[] = [];
@@ -183,11 +184,9 @@ export class ActivePolicy {
 
   /** The state against which access requests are checked. */
   get requestContext(): RequestContext {
-    const { groups } = this.#rules;
-    const policy = { ...this.#stored.policy, siteLabels: this.#siteLabels };
     return {
-      policy,
-      groups,
+      policy: this.#labelled,
+      groups: this.#rules.groups,
       findUser: (name) => this.user(name),
       findReservation: (query) => this.decisions.findReservation(query),
       nowMs: this.#hooks.now(),
@@ -342,12 +341,14 @@ export class ActivePolicy {
     // that neither state allows.
     const isHeld = this.#hasLoaded && this.#mirror.get(APPLY_PROGRESS_KEY) !== undefined;
     this.#hasLoaded = this.known;
-    if (!isHeld) this.#stored = this.#loadPolicy() ?? this.#stored;
+    const loaded = isHeld ? undefined : this.#loadPolicy();
+    this.#stored = loaded ?? this.#stored;
     if (!isHeld) this.#loadUsers();
     const groups = this.#listGroups();
     const published = indexPublications(this.#users, this.#hooks.now());
-    const siteLabels = isHeld ? this.#siteLabels : this.#labelReader.read();
-    this.#siteLabels = siteLabels;
+    const siteLabels = isHeld ? this.#labelled.siteLabels : this.#labelReader.read();
+    if (loaded !== undefined || siteLabels !== this.#labelled.siteLabels)
+      this.#labelled = { ...this.#stored.policy, siteLabels };
     const combined = this.#combinePolicy(groups, published, this.#findWithheld(published, groups));
     const before = this.#rules;
     const hasSameGroups = sameGroups(groups, before.groups);
@@ -435,7 +436,7 @@ export class ActivePolicy {
     const isSame =
       stored === this.#combined &&
       hold === this.#hold &&
-      (this.#siteLabels === this.#rules.policy.siteLabels || !hasRoutes(policy)) &&
+      (this.#labelled.siteLabels === this.#rules.policy.siteLabels || !hasRoutes(policy)) &&
       (hold === undefined || sameGroups(groups, this.#rules.groups)) &&
       countInForce(policy.rules) === countInForce(this.#rules.policy.rules);
     if (isSame && withheld === this.#rules.withheld && isDeepStrictEqual(approved, this.#approvedRules))
@@ -443,7 +444,7 @@ export class ActivePolicy {
     this.#combined = stored;
     this.#approvedRules = approved;
     this.#hold = hold;
-    const complete = withRouteRules({ ...policy, siteLabels: this.#siteLabels });
+    const complete = withRouteRules({ ...policy, siteLabels: this.#labelled.siteLabels });
     return { ...stored, policy: complete, withheld, distributed: encodeDistributedPolicy(complete) };
   }
 

@@ -218,7 +218,7 @@ function userToWire(record: UserRecord, services: Services): admin.User {
   const context = warningContext(services);
   const { totp, recoveryCodes } = services.factors.peek(record.name);
   const { name, groups, external, sshKeys, disabled, logins = [], passkeys, invitation } = record;
-  const all = getUserGroups({ ...record, disabled: false }, context.nowMs);
+  const all = getUserGroups(disabled ? { ...record, disabled: false } : record, context.nowMs);
   const assigned = new Set(groups);
   return {
     name,
