@@ -14,7 +14,10 @@ const ALICE = {
 } as const;
 
 async function read(...texts: string[]) {
-  const { declarations, problems } = await readResourceFiles(texts.map((text, i) => ({ path: `${i}.yaml`, text })));
+  const files = texts.map((text, i) => ({ path: `${i}.yaml`, text }));
+  const parsed = await readResourceFiles(files);
+  assert.deepEqual(await readResourceFiles(files), parsed, 'remembered documents give the same result');
+  const { declarations, problems } = parsed;
   return {
     resources: [...declarations.values()].map(({ resource }) => resource),
     problems: problems.map(({ path, line, message }) => `${path}:${line}: ${message}`),
@@ -48,6 +51,13 @@ test('reads a long list in parts, and keeps its line numbers', async () => {
   const { resources, problems } = await read(`${list}- kind: User\n  name: u1500\n`);
   assert.equal(resources.length, 2_000);
   assert.deepEqual(problems, ['0.yaml:4003: User u1500 is also declared at 0.yaml:3003; keep one']);
+});
+
+test('a remembered document is reported where it now stands', async () => {
+  const list = '---\n- { kind: User, name: first }\n- { kind: User, name: moved }\n';
+  await read(list);
+  const { problems } = await read('# x\nkind: User\nname: moved\n', `kind: User\nname: other\n${list}`);
+  assert.deepEqual(problems, ['1.yaml:5: User moved is also declared at 0.yaml:2; keep one']);
 });
 
 test('takes a policy file as it is, without the header of xylem policy get', async () => {

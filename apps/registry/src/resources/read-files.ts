@@ -1,5 +1,8 @@
 /** Parses resource files, and reports every problem with its file and line. */
+import { hash } from 'node:crypto';
+import { deserialize, serialize } from 'node:v8';
 import { isRecord, quote } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { removeByteOrderMarks, isBlankYaml } from '@xylem/base/yaml-characters';
 import { POLICY_LIMITS, PolicyDocument, readNewPolicy } from '@xylem/policy';
 import type { YamlValue } from '@xylem/policy';
@@ -53,6 +56,20 @@ const POLICY_HEADER = /^# xylem policy version [0-9]+\b.*\n/;
 const POLICY_KEYS = ['rules', 'admins'];
 const SECRET_KEY = /pass(?:word|key)|secret|token|api-?keys?|private|totp/i;
 const KINDS = Object.keys(SCHEMAS);
+const MAX_REMEMBERED_BYTES = 16 * 1_024 * 1_024;
+/** What an entry of `declaredByDocument` takes besides its value. */
+const REMEMBERED_OVERHEAD_BYTES = 512;
+
+type Declared = Resource | GroupDeclaration | DeploymentDeclaration;
+
+/**
+ * What each recently read, valid document declares, by the hash of its text. Most documents of a run are those of the
+ * previous run, and parsing them is most of its cost. Values are serialized, because parsed strings retain their file.
+ */
+const declaredByDocument = new BoundedMap<string, Buffer>(
+  MAX_REMEMBERED_BYTES,
+  ({ length }) => length + REMEMBERED_OVERHEAD_BYTES,
+);
 
 export async function readResourceFiles(files: readonly ResourceFile[]): Promise<ParsedFiles> {
   const reader = new FileReader();
@@ -88,6 +105,8 @@ class FileReader {
   readonly #groupNames = new Map<string, string>();
   readonly #pace = createPacer();
   #scope: ParsedFiles['scope'];
+  /** What the current document declares, and on which of its lines. Undefined if it holds the policy. */
+  #declared: [Declared, line: number][] | undefined;
   #documents = 0;
   #spareCharacters = MAX_CHARACTERS_AFTER_PROBLEM;
 
@@ -159,6 +178,20 @@ class FileReader {
   }
 
   async #readDocument(text: string, start: Source): Promise<void> {
+    const key = hash('sha256', text, 'base64');
+    const known = declaredByDocument.get(key);
+    if (known !== undefined) {
+      for (const [data, line] of deserialize(known) as [Declared, number][]) this.#declare(data, shift(start, line));
+      return;
+    }
+    this.#declared = [];
+    await this.#parseDocument(text, start);
+    // After any problem, a document may have been read only in part.
+    if (this.#declared !== undefined && this.#problems.length === 0)
+      declaredByDocument.set(key, serialize(this.#declared));
+  }
+
+  async #parseDocument(text: string, start: Source): Promise<void> {
     const document = new PolicyDocument(text, POLICY_LIMITS.tokens);
     const value = document.plain();
     const earlier = this.#problems.length;
@@ -199,11 +232,13 @@ class FileReader {
     for (const issue of parsed.error?.issues.slice(0, MAX_PROBLEMS) ?? []) this.#reportIssue(issue, `${kind}`, locator);
     const { data } = parsed;
     // The text of a block scalar starts on the line after its indicator.
-    if (data?.kind === 'Policy') this.#addPolicy(data.text, shift(locator.find(['text']), 2));
-    else if (data !== undefined) this.#declare(data, source);
+    if (data?.kind === 'Policy') return this.#addPolicy(data.text, shift(locator.find(['text']), 2));
+    if (data === undefined) return;
+    this.#declared?.push([data, source.line - locator.start.line + 1]);
+    this.#declare(data, source);
   }
 
-  #declare(data: Resource | GroupDeclaration | DeploymentDeclaration, source: Source): void {
+  #declare(data: Declared, source: Source): void {
     const share = (names: readonly string[]): string[] => names.map((name) => this.#groupNames.getOrInsert(name, name));
     if (data.kind === 'Group') this.#groups.push({ ...data, source });
     else if (data.kind === 'Deployment') this.#setScope(data, source);
@@ -237,6 +272,7 @@ class FileReader {
   }
 
   #addPolicy(written: string, start: Source): void {
+    this.#declared = undefined;
     const outcome = readNewPolicy(written);
     for (const { line, message } of outcome.ok ? [] : outcome.problems) this.#report(shift(start, line), message);
     this.#add({
@@ -261,12 +297,12 @@ class FileReader {
 /** Finds the lines of one resource's values. */
 class Locator {
   readonly #document: PolicyDocument;
-  readonly #start: Source;
+  readonly start: Source;
   readonly #base: readonly PropertyKey[];
 
   constructor(document: PolicyDocument, start: Source, base: readonly PropertyKey[]) {
     this.#document = document;
-    this.#start = start;
+    this.start = start;
     this.#base = base;
   }
 
@@ -275,11 +311,11 @@ class Locator {
   }
 
   find(path: readonly PropertyKey[]): Source {
-    return shift(this.#start, this.#document.locate([...this.#base, ...path]).line);
+    return shift(this.start, this.#document.locate([...this.#base, ...path]).line);
   }
 
   findKey(key: string): Source {
-    return shift(this.#start, this.#document.locateKey(this.#base, key).line);
+    return shift(this.start, this.#document.locateKey(this.#base, key).line);
   }
 }
 

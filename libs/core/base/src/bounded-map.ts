@@ -5,7 +5,8 @@ export class BoundedMap<Key extends NonNullable<unknown>, Value extends NonNulla
   Key,
   Value
 > {
-  constructor(limit: number) {
-    super({ maxSize: limit, sizeCalculation: () => 1 });
+  /** @param weigh How much of the limit a value takes. By default, the limit counts entries. */
+  constructor(limit: number, weigh: (value: Value) => number = () => 1) {
+    super({ maxSize: limit, sizeCalculation: weigh });
   }
 }
