@@ -64,7 +64,13 @@ async function fetchAllowedUsers(machine: access.Machine): Promise<readonly Allo
 export function MachineAccess({ machine }: { readonly machine: access.Machine }) {
   const outline = useWatched(policyOutline);
   const inputs = JSON.stringify([machine.nodes, machine.networks, machine.labels, outline?.uses]);
-  const query = useQuery([inputs], () => fetchAllowedUsers(machine), ONCE);
+  // The outline's arrival starts another query, so an earlier one would only double the work.
+  const isDue = outline !== undefined || policyOutline.error.value !== undefined;
+  const query = useQuery(
+    [inputs, isDue],
+    () => (isDue ? fetchAllowedUsers(machine) : new Promise<never>(() => {})),
+    ONCE,
+  );
   const rules = new Set(query.value.value?.flatMap(({ rows = [] }) => rows.map(({ rule }) => rule)));
   const uses = outline?.uses.filter(({ role, rule }) => role === 'allow' && rules.has(rule?.name ?? '')) ?? [];
   const [only, ...others] = machine.nodes;
