@@ -127,7 +127,7 @@ export {
   listRequestableRules,
 } from './rules/requests.ts';
 export type { PolicyUser } from './rules/requests.ts';
-export { findLeafRules, slicePolicyForLeaf, mergeGroupMembers } from './rules/rule-index.ts';
+export { classifyUsers, findLeafRules, slicePolicyForLeaf, mergeGroupMembers } from './rules/rule-index.ts';
 export { decodeShares, encodeShare, parseShareDomain } from './file/sharing.ts';
 export {
   findShareDomain,

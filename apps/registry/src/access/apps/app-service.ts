@@ -101,15 +101,10 @@ export class AppService {
     if (app === undefined) throw missingAppError(host);
     const { leaf, node, port } = app;
     const names = activePolicy.users.flatMap(({ name, disabled }) => (disabled ? [] : name));
-    const portUsers = names.filter((user) =>
-      listUpstreams(app).some((upstream) => activePolicy.decisions.decide({ ...upstream, user }).allowed),
-    );
-    const allowed = names
-      .map((user) => ({ user, ...activePolicy.decisions.decide({ user, leaf, node, port, app: host }) }))
-      .filter((decision) => decision.allowed);
-    const users = allowed.flatMap(({ user, recordedBy, sealedBy }) =>
-      (recordedBy ?? sealedBy) === undefined ? user : [],
-    );
+    const atPorts = listUpstreams(app).flatMap((upstream) => activePolicy.decisions.listAllowed(names, upstream));
+    const portUsers = [...new Set(atPorts.map(({ user }) => user))];
+    const allowed = activePolicy.decisions.listAllowed(names, { leaf, node, port, app: host });
+    const users = allowed.flatMap(({ user, restrictedBy }) => (restrictedBy === undefined ? user : []));
     const old = findOldAppAgents(this.#deps.store.mirror, activePolicy.rules.policy);
     const latestFailure = await this.#deps.openIdClients.describeFailure(host);
     const { openidClient, ...general } = this.#describe(host, app, this.#listAgents([app]), old.get(host), users);
@@ -118,7 +113,7 @@ export class AppService {
       openidClient: openidClient && { ...openidClient, latestFailure },
       identityHeaders: indexIdentityHeaders(activePolicy.rules.policy.apps).get(host),
     };
-    const rule = users.length === 0 ? (allowed[0]?.recordedBy ?? allowed[0]?.sealedBy) : undefined;
+    const rule = users.length === 0 ? allowed[0]?.restrictedBy : undefined;
     const restricted = `rule ${rule} requires recorded or sealed connections, which a browser cannot open; exempt ${formatTarget(app)} from the rule`;
     return {
       app:

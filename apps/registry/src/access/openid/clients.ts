@@ -164,9 +164,8 @@ export class OpenIdClients {
       audit,
     );
     const { leaf, node, port } = app;
-    const users = activePolicy.users.flatMap(({ name: user, disabled }) =>
-      !disabled && activePolicy.decisions.decide({ user, leaf, node, port, app: host }).allowed ? user : [],
-    );
+    const names = activePolicy.users.flatMap(({ name, disabled }) => (disabled ? [] : name));
+    const users = activePolicy.decisions.listAllowed(names, { leaf, node, port, app: host }).map(({ user }) => user);
     return { client: this.describe(host, users, stored), secret };
   }
 

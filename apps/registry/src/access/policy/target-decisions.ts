@@ -1,6 +1,7 @@
 import { formatTarget, parseAddressLabel } from '@xylem/base';
 import type { Delegation } from '@xylem/base';
 import {
+  classifyUsers,
   evaluatePolicy,
   findRequestableLogin,
   findReservation,
@@ -43,6 +44,12 @@ import type { UserRecord } from '../../store/records/user-record.ts';
 /** A user and the port that they want to reach. */
 type UserTarget = Omit<PolicyQuery, 'groups' | 'nowMs'>;
 
+interface AllowedUser {
+  readonly user: string;
+  /** A rule that requires the user's connections to be recorded or sealed. */
+  readonly restrictedBy: string | undefined;
+}
+
 /** The part of `ActivePolicy` that decisions read. */
 interface PolicySource {
   readonly rules: {
@@ -80,6 +87,16 @@ export class TargetDecisions {
     const cause = formatReservation(formatTarget(upstream), query.user, closing.name, upstream.host);
     const reason = `${formatTarget(query)} leads to the same server as ${formatTarget(upstream)}, and ${cause}`;
     return { allowed: false, rule: closing.name, reservedFor: upstream.host, recordedBy: undefined, reason };
+  }
+
+  /** Returns those of the users whom `decide` allows. It decides once for users who match the same rules. */
+  listAllowed(users: readonly string[], target: Omit<UserTarget, 'user'>): readonly AllowedUser[] {
+    const keys = classifyUsers(this.#source.rules.policy, this.#source.rules.groups, target.leaf);
+    const decisions = new Map<string | undefined, PolicyDecision>();
+    return users.flatMap((user) => {
+      const decision = decisions.getOrInsertComputed(keys.get(user), () => this.decide({ ...target, user }));
+      return decision.allowed ? { user, restrictedBy: decision.recordedBy ?? decision.sealedBy } : [];
+    });
   }
 
   /** Returns a rule that closes the target to the user, because it is another name for the upstream of an app. */

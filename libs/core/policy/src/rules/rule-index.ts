@@ -175,6 +175,27 @@ export function mergeGroupMembers(policy: Policy, groupsByUser: ReadonlyMap<stri
   return { ...policy, groups: new Map([...groups].sort(([a], [b]) => (a < b ? -1 : 1))) };
 }
 
+/**
+ * Returns a key for each user whom a leaf cluster's rules name, directly or through a group. Users with the same key,
+ * like users without one, match the same rules there, so one decision holds for all of them.
+ */
+export function classifyUsers(
+  policy: Policy,
+  groupsByUser: ReadonlyMap<string, readonly string[]>,
+  leaf: string,
+): ReadonlyMap<string, string> {
+  const { groups } = mergeGroupMembers(policy, groupsByUser);
+  const subjects = findLeafRules(policy, leaf).flatMap((rule) => rule.subjects);
+  const distinct = [...new Map(subjects.map((subject) => [subjectKey(subject), subject])).values()];
+  const keys = new Map<string, string>();
+  for (const [index, subject] of distinct.entries()) {
+    if (subject.kind === 'everyone') continue;
+    const users = subject.kind === 'user' ? [subject.user] : (groups.get(subject.group) ?? []);
+    for (const user of users) keys.set(user, `${keys.get(user) ?? ''} ${index}`);
+  }
+  return keys;
+}
+
 /** Returns the sorted members of each group. */
 function indexMembers(groupsByUser: ReadonlyMap<string, readonly string[]>): Policy['groups'] {
   const members = new Map<string, string[]>();
