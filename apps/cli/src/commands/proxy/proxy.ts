@@ -1,5 +1,5 @@
 import { resolve } from 'node:path';
-import { errorMessage } from '@xylem/base';
+import { errorMessage, listFirst } from '@xylem/base';
 import { exitWithSignal } from '@xylem/platform';
 import { Option } from 'commander';
 import type { Command } from 'commander';
@@ -26,6 +26,8 @@ import type { SavingFlags } from '../../shared/background/saving.ts';
 import { LOCAL_USERS, LOCAL_USERS_HELP, readPort } from '../../shared/options/local-port-options.ts';
 import type { LocalPortFlags } from '../../shared/options/local-port-options.ts';
 
+const MAX_NAMED_SITES = 10;
+
 /** Serves SOCKS 5 and HTTP on one loopback port until interrupted. Rejects with a CommandError on failure. */
 async function serveProxy(
   config: ClientConfig,
@@ -42,7 +44,8 @@ async function serveProxy(
   const { port: bound } = await listenAsProxy(port, deps, note);
   const address = `${LOOPBACK}:${bound}`;
   const reached = [...(await leaves.all())];
-  const text = `SOCKS 5 and HTTP proxy to ${reached.length === 0 ? 'no nodes (see xylem ls)' : reached.map((leaf) => `*.${leaf}`).join(', ')} at ${address}
+  const patterns = reached.map((leaf) => `*.${leaf}`);
+  const text = `SOCKS 5 and HTTP proxy to ${reached.length === 0 ? 'no nodes (see xylem ls)' : listFirst(patterns, MAX_NAMED_SITES)} at ${address}
   browsers   automatic proxy configuration: http://${address}/proxy.pac
   programs   https_proxy=http://${address} http_proxy=http://${address} git clone http://git.${reached[0] ?? 'example'}/...
 `;
