@@ -22,6 +22,7 @@ import { RegistryService, SITE_PROXY_METHODS } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { toRequestError, toStatusError, trackRequest } from '../error-mapping.ts';
 import { readIpAddress } from '../cluster/membership/peer-address.ts';
+import { createTurns } from '../store/pacer.ts';
 import { rolledBackError } from '../store/rollback-hold.ts';
 import { withExplainedDeadline } from '../store/waits.ts';
 import { RegistryAuthorizer } from './authorizer.ts';
@@ -62,6 +63,7 @@ export class Dispatcher implements Relay {
   readonly #services: RegistryServices;
   readonly #hooks: DispatcherHooks;
   readonly #authorizer: RegistryAuthorizer;
+  readonly #awaitTurn = createTurns();
 
   constructor(operations: readonly Operation[], services: RegistryServices, hooks: DispatcherHooks) {
     this.#operations = operations.filter((each) => each.needsBuiltInCa !== true || services.settings.tls === undefined);
@@ -167,6 +169,8 @@ export class Dispatcher implements Relay {
     proxy: StreamPeer,
   ): Promise<Buffer> {
     const { verifier, domain } = this.#services;
+    // A page can send a request for each of its rows at once.
+    await this.#awaitTurn();
     const token = await verifier.accessToken(accessToken);
     if (token.kind === 'refused') throw new RegistryRequestError('token-refused', token.detail);
     const { content, issuedAtMs, expiresAtMs: notAfterMs } = token;
