@@ -44,7 +44,8 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation<Services>[] = [
     viaRootProxy: 'never',
     // Fits `MAX_REPORTED` agents with all their nodes.
     maxBodyBytes: 6 * MIB,
-    maxValues: 250_000,
+    // A root proxy sends 128 KiB, and one more agent, whose message had at most as much. A value takes at least two bytes.
+    maxValues: 150_000,
     handle: async ({ agents }, { inventory, callerName }) => {
       await inventory.report(callerName, agents.slice(0, MAX_REPORTED));
       return {};

@@ -22,7 +22,7 @@ import { RegistryWire } from './testing/permissions/wire.ts';
 import { listFieldBodies, listJsonBodies, listYamlTexts } from './testing/request-cost/bodies.ts';
 import { MEMORY_CAP_MB, startCappedRegistry } from './testing/request-cost/capped-registry.ts';
 
-/** The aim is 0.5 s. The same work takes up to twice the CPU time on a slow machine. */
+/** The aim is 0.5 s. The same work takes up to twice the CPU time while other tests share the cores. */
 const BUDGET = { megabytes: 100, cpuMs: 1_000 };
 /** A large document within the limit on tokens costs about what a valid one does. It must fit the cap. */
 const DOCUMENT_BUDGET = { megabytes: MEMORY_CAP_MB, cpuMs: Infinity };
