@@ -162,6 +162,11 @@ describe('configuration', () => {
     assert.equal(load([], env, GOOD).kind, 'loaded');
   });
 
+  for (const variable of ['XYLEM_IMAGE', 'XYLEM_ETCD_IMAGE', 'XYLEM_PORT'])
+    it(`ignores ${variable}, which belongs to Compose`, () => {
+      assert.equal(load([], { [variable]: '1' }, GOOD).kind, 'loaded');
+    });
+
   it('prints help from the schema, and the version', () => {
     const help = load(['--help']);
     assert.ok(help.kind === 'shown');

@@ -18,6 +18,8 @@ export interface ConfigSourceResult {
 
 /** Variables that Kubernetes injects for a Service named `xylem` or `xylem-*`. They are not reported as unknown. */
 const SERVICE_LINK = /^XYLEM(?:_\w+)?_(?:SERVICE_(?:HOST|PORT(?:_\w+)?)|PORT(?:_\d+_(?:TCP|UDP)(?:_\w+)?)?)$/;
+/** Variables that choose the images of the Compose files. A service may be started from a shell that exports them. */
+const COMPOSE_IMAGE = /^XYLEM(?:_[A-Z]+)?_IMAGE$/;
 
 /** Reads nested YAML. Reports unknown and duplicate keys as problems, with their line numbers. */
 export function readYaml(text: string, file: string, keys: readonly ConfigKey[]): ConfigSourceResult {
@@ -98,7 +100,7 @@ export function readEnvironment(
     const key = keys.find((candidate) => candidate.variable === variable);
     if (key !== undefined) {
       setValue(reading, key, text, variable);
-    } else if (!SERVICE_LINK.test(variable)) {
+    } else if (!SERVICE_LINK.test(variable) && !COMPOSE_IMAGE.test(variable)) {
       reading.problems.push(
         unknownName(
           variable,
