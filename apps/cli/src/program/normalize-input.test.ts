@@ -67,3 +67,8 @@ test('the local port of a forward may name its protocol', () => {
   );
   assert.throws(() => readForward('53/udp:dns.berlin:53'), /mixes TCP and UDP/);
 });
+
+for (const address of ['0.0.0.0', '127.0.0.1', '[::]', 'localhost', '*'])
+  test(`a forward with the local address ${address} is told that forwards listen on loopback`, () => {
+    assert.throws(() => readForward(`${address}:15432:db.tokyo:5432`), /only on loopback.*: 15432:db\.tokyo:5432$/);
+  });

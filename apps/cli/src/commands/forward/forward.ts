@@ -32,6 +32,12 @@ import { applyFullNames } from '../../shared/options/full-names.ts';
 
 /** Parses `[local port or file:]<node>.<site>[:port]`. Throws a CommandError if it is invalid. */
 export function readForward(text: string): Forward {
+  // ssh -L takes a local address first.
+  const [, withoutAddress] = /^(?:[\d.]+\.\d+|\[[\da-f:]*\]|localhost|\*):(\d+:.+)$/i.exec(text) ?? [];
+  if (withoutAddress !== undefined) {
+    const remedy = `remove the local address: ${escapeUnprintable(withoutAddress)}`;
+    throw new CommandError(STATUS.usage, `forwards listen only on loopback; ${remedy}`);
+  }
   const [, local = '0', rest = text] = /^([0-9]+|(?:npipe:|[A-Za-z]:(?=\\))?[^:]*[/\\][^:]*):(.*)$/.exec(text) ?? [];
   const target = readTarget(rest);
   // `8080/tcp` is a port rather than a path, even though it contains a slash.
