@@ -40,7 +40,7 @@ x-root-proxy: &root-proxy
         &bases {
           NODE_IMAGE: '${XYLEM_NODE_IMAGE:-node:26.15.1-bookworm-slim}',
           DEBIAN_IMAGE: '${XYLEM_DEBIAN_IMAGE:-debian:bookworm-slim}',
-          ETCD_IMAGE: '${XYLEM_ETCD_IMAGE:-gcr.io/etcd-development/etcd:v3.6.5}',
+          ETCD_IMAGE: '${XYLEM_ETCD_IMAGE:-gcr.io/etcd-development/etcd:v3.6.17}',
         },
     }
   command: [root-proxy, --config, /etc/xylem/config.yaml]
@@ -265,14 +265,14 @@ services:
 
   jaeger:
     <<: *limits
-    image: ${XYLEM_JAEGER_IMAGE:-jaegertracing/jaeger:2.11.0}
+    image: ${XYLEM_JAEGER_IMAGE:-jaegertracing/jaeger:2.22.0}
     ports: ['127.0.0.1:16686:16686']
     # Agents and the CLI export spans too. This is the only service besides the load balancer that they can reach.
     networks: [root, edge, users]
 
   prometheus:
     <<: *limits
-    image: ${XYLEM_PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
+    image: ${XYLEM_PROMETHEUS_IMAGE:-prom/prometheus:v3.16.0}
     profiles: [metrics]
     command:
       - --config.file=/etc/prometheus/prometheus.yml
@@ -283,7 +283,7 @@ services:
     networks: [root, edge]
   grafana:
     <<: *limits
-    image: ${XYLEM_GRAFANA_IMAGE:-grafana/grafana:12.1.1}
+    image: ${XYLEM_GRAFANA_IMAGE:-grafana/grafana:13.4.1}
     profiles: [metrics]
     # Grafana is read-only: dashboards are provisioned from files, and there is no administrator account.
     environment:

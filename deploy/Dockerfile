@@ -3,7 +3,7 @@
 # The base images can be replaced if no image registry is reachable; see docs/operate/docker.md.
 ARG NODE_IMAGE=node:26.15.1-bookworm-slim
 ARG DEBIAN_IMAGE=debian:bookworm-slim
-ARG ETCD_IMAGE=gcr.io/etcd-development/etcd:v3.6.5
+ARG ETCD_IMAGE=gcr.io/etcd-development/etcd:v3.6.17
 
 # Only the package manifests, so that a source change does not invalidate the layer that installs dependencies.
 FROM ${NODE_IMAGE} AS manifests

@@ -2,4 +2,4 @@
 # After an update here, tools/dependabot.test.ts fails until the other files name the same image.
 FROM node:26.15.1-bookworm-slim
 FROM debian:bookworm-slim
-FROM gcr.io/etcd-development/etcd:v3.6.5
+FROM gcr.io/etcd-development/etcd:v3.6.17
