@@ -31,6 +31,7 @@ import type { ExecutablePlatform } from '@xylem/service/executables';
 
 import { detectHost } from './launcher/node-runtime.mjs';
 import { bundleProgram, type Program } from './shipping/bundle.ts';
+import { makeDiscoveryPackage } from './shipping/discovery-package.ts';
 import { executableFileName, fetchPinnedNode, makeExecutable } from './shipping/executable.ts';
 import { fetchLibraries, makeCharts, makeImage, parseImageName, type ImageOptions } from './shipping/image.ts';
 import { parseReleaseUrl, PLACEHOLDER_URL, writeInstallers } from './shipping/installers.ts';
@@ -177,7 +178,11 @@ async function buildRelease(
   const large = files.find((file) => statSync(file).size > MAX_ARTIFACT_BYTES);
   if (large !== undefined)
     throw new Error(`${basename(large)} exceeds the size limit stated in docs/operate/install.md.`);
-  files.push(...writeInstallers(release, files, url), writeSbom(release, libraries));
+  files.push(
+    ...writeInstallers(release, files, url),
+    writeSbom(release, libraries),
+    await makeDiscoveryPackage(release),
+  );
   writeLicences(root, release.directory, release.node);
   files.push(join(release.directory, 'LICENSE'), join(release.directory, 'THIRD-PARTY-NOTICES'));
   if (image !== undefined) {
