@@ -7,6 +7,7 @@ import type { ProxyConfig } from './config.ts';
 import type { RegistryUpdateHandler } from './registry-updates.ts';
 import { isAgent } from '@xylem/proxy/operations/callers';
 import { ActivityWatch } from './routing/activity-watch.ts';
+import type { ProxyServices } from './components/services.ts';
 import type { TunnelCore } from './components/tunnel-core.ts';
 import type { Listeners } from './components/listeners.ts';
 
@@ -38,7 +39,9 @@ const CLOSED_MS = 1_000;
  * not wait for idle connections.
  */
 export async function drainAndStop(
-  components: TunnelCore & Listeners & { readonly registryUpdates: RegistryUpdateHandler },
+  components: TunnelCore &
+    Listeners &
+    Pick<ProxyServices, 'watches'> & { readonly registryUpdates: RegistryUpdateHandler },
   { id, domain, drain }: Pick<ProxyConfig, 'id' | 'domain' | 'drain'>,
   telemetry: Telemetry,
 ): Promise<void> {
@@ -68,6 +71,7 @@ export async function drainAndStop(
   frontDoor.close();
   servers.public.retire((peer) => !isAgent(peer, domain), 'the root proxy is draining; connect to another one');
   lanes.leave();
+  components.watches.drain();
   const leftMs = (): number => Math.max(0, Math.round(deadline - performance.now()));
   const alone = waitUntilNoPeerIsReady(id, link, stopped.signal);
   // Agents that have nowhere to move need not be waited for.

@@ -10,6 +10,7 @@ import { STORE_AUDIT_EVENTS } from './rpc/agent-events.ts';
 import { AGENT_OPERATIONS } from './rpc/agent-operations.ts';
 import { UPGRADE_OPERATIONS } from './rpc/agent-upgrades.ts';
 import { DIAL } from './rpc/dial-operation.ts';
+import { WATCH_MEMBERSHIP } from './rpc/membership-watch.ts';
 import { FIND_PATH } from './rpc/paths.ts';
 import { STATUS_OPERATIONS } from './rpc/status-operations.ts';
 import { CHECK_LIVE_STATE } from './rpc/live-problems.ts';
@@ -24,6 +25,7 @@ export const OPERATIONS = [
   DIAL,
   FIND_PATH,
   ...STATUS_OPERATIONS,
+  WATCH_MEMBERSHIP,
   ...UPGRADE_OPERATIONS,
   CHECK_LIVE_STATE,
   ...PAGE_OPERATIONS,

@@ -261,6 +261,7 @@ export class RegistryUpdateHandler implements SessionHost {
     const { link, dials, peers } = this.#deps;
     const view = link.view();
     if (view === undefined) return;
+    link.viewChanged();
     if (delta !== undefined && delta.members.length + delta.removedMembers.length === 0)
       return dials.rememberLeaves([...delta.claims, ...delta.removedClaims].map(({ leaf }) => leaf));
     dials.rememberLeaves(view.leaves());

@@ -15,6 +15,7 @@ import { createRenewalQuota } from '../rpc/agent-operations.ts';
 import { createAgentEventQuota } from '../rpc/agent-events.ts';
 import { LiveConnections } from '../rpc/live-connections.ts';
 import { MachineDirectory } from '../rpc/machines.ts';
+import { MembershipWatches } from '../rpc/membership-watch.ts';
 import { DeploymentOverview } from '../rpc/overview.ts';
 import { BrowserRpcBridge } from '../http/ui/rpc-bridge.ts';
 import { PeerHttpForwarder } from '../http/ui/peer-forwarder.ts';
@@ -45,6 +46,7 @@ export interface ProxyServices {
   readonly calls: BrowserRpcBridge;
   readonly peerMethods: PeerMethods;
   readonly machines: MachineDirectory;
+  readonly watches: MembershipWatches;
   readonly catalog: ExecutableCatalog;
 }
 
@@ -88,9 +90,10 @@ export function buildServices(context: BuildContext, core: TunnelCore): ProxySer
     public: bindMethods(OPERATIONS, 'public', services, guard),
     peer: bindMethods(OPERATIONS, 'peer', services, guard),
   };
-  const { apps, calls, machines } = services;
+  const { apps, calls, machines, watches } = services;
   const site = core.link.isSiteProxy ? NO_WEB_UI : new WebUiServer(OPERATIONS, services);
-  return { features, guard, methods, site, apps, calls, peerMethods: listPeerMethods(services), machines, catalog };
+  const peerMethods = listPeerMethods(services);
+  return { features, guard, methods, site, apps, calls, peerMethods, machines, watches, catalog };
 }
 
 function buildStatusServices(context: BuildContext, core: TunnelCore, features: readonly ProxyFeature[]) {
@@ -114,6 +117,7 @@ function buildStatusServices(context: BuildContext, core: TunnelCore, features: 
   return {
     overview,
     machines: new MachineDirectory({ ...core, proxy, overview, authorizer: security.authorizer }),
+    watches: new MembershipWatches({ proxy, link, authorizer: security.authorizer }),
     live: new LiveConnections({ proxy, dials, peers, roster }),
     trail: new ClusterAuditSearch({ proxy, file: config.audit.file, bucket: storage?.bucket, link, peers, roster }),
   };
@@ -157,6 +161,7 @@ function buildWebServices(
     calls: new BrowserRpcBridge({
       domain: config.domain,
       findMethod,
+      link,
       administer: (request) => link.unary(RegistryService.administer, request),
     }),
     elsewhere: new PeerHttpForwarder(peers),

@@ -1,3 +1,4 @@
+import { EventEmitter, once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { status as Status } from '@grpc/grpc-js';
 import type { MethodDefinition } from '@grpc/grpc-js';
@@ -42,6 +43,8 @@ export class RegistryChannel {
   #lastMessageAt = now();
   readonly #registries: readonly string[];
   #nextSession = Promise.withResolvers<void>();
+  /** The callers of `waitForViewChange` limit their own number. */
+  readonly #viewChanges = new EventEmitter().setMaxListeners(0);
   #movedAt = -Infinity;
   #isFirstAttempt = true;
 
@@ -70,6 +73,15 @@ export class RegistryChannel {
 
   view(): RegistryView | undefined {
     return this.#runner.link.view();
+  }
+
+  /** Resolves once the view has another revision than this one, which is 0 for no view. Rejects when `signal` aborts. */
+  async waitForViewChange(revision: bigint, signal: AbortSignal): Promise<void> {
+    while ((this.view()?.revision ?? 0n) === revision) await once(this.#viewChanges, 'change', { signal });
+  }
+
+  viewChanged(): void {
+    this.#viewChanges.emit('change');
   }
 
   /** The leaf cluster to which this root proxy is bound. Undefined if there is none, or until a registry has told it. */

@@ -19,7 +19,7 @@ import { OPEN_POLICY } from './policies.ts';
 import { World } from './world.ts';
 import type { WorldProxy } from './world.ts';
 
-type Method = Pick<MethodDefinition<never, never>, 'path' | 'requestStream'>;
+type Method = Pick<MethodDefinition<never, never>, 'path' | 'responseStream'>;
 type Headers = Readonly<Record<string, string>>;
 
 const POLICY = `admins: [ada]\nauditors: [bob]\n${OPEN_POLICY}`;
@@ -197,9 +197,9 @@ export class PermissionBench {
 }
 
 /** Calls a method with an empty request, and reports whether the call got past authorization. */
-export async function allowsCall(channel: GrpcChannel, { path, requestStream }: Method): Promise<boolean> {
-  if (requestStream) {
-    const stream = channel.stream({ ...encodedMethod(path), requestStream, responseStream: true });
+export async function allowsCall(channel: GrpcChannel, { path, responseStream }: Method): Promise<boolean> {
+  if (responseStream) {
+    const stream = channel.stream({ ...encodedMethod(path), requestStream: true, responseStream });
     stream.end();
     for await (const _ of stream) stream.cancel('the first response is enough');
     const end = await stream.closed;

@@ -6,6 +6,7 @@ import { buildMatrix, renderMatrix } from '@xylem/status';
 import type { StatusMatrix } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
+import { Option } from 'commander';
 import type { Command } from 'commander';
 import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 import { formatWaitingRequests } from '@xylem/client/access/access-request-text';
@@ -30,6 +31,7 @@ import { LOCAL_DIR_OPTION, selectLocalServices } from '../../shared/host/local-s
 import type { LocalServices } from '../../shared/host/local-services.ts';
 import { formatNodeTable, summarizeNodes } from '../../shared/output/node-table.ts';
 import { findWriteFailures } from '../../shared/findings/cluster.ts';
+import { watchStatus } from './watch.ts';
 
 const MAX_NAMED_AGENTS = 3;
 
@@ -156,6 +158,13 @@ function fetchReport(command: Command, color: boolean): Promise<StatusReport> {
     : describeLocalServices(local, color);
 }
 
+function watchCluster(command: Command, terminal: Terminal): Promise<never> {
+  const local = selectLocalServices(command);
+  const config = local === undefined ? loadClientConfig(connectionFlags(command)) : local.servers[0]?.config;
+  if (config === undefined) throw new CommandError(STATUS.usage, '--watch needs a login; run: xylem login');
+  return watchStatus(config, async () => (await fetchReport(command, terminal.color)).text, terminal);
+}
+
 export function addStatusCommand(program: Command, terminal: Terminal): void {
   addClientCommand(
     program,
@@ -164,8 +173,10 @@ export function addStatusCommand(program: Command, terminal: Terminal): void {
   )
     .option(...LOCAL_DIR_OPTION)
     .option(...JSON_OPTION)
+    .addOption(new Option('--watch', 'show the root proxies and agents again at each change').conflicts('json'))
     .addHelpText('after', '\nWithout a login, shows the server, root proxy or agent that runs on this machine.')
-    .action(async ({ json }: JsonFlag, self: Command) => {
+    .action(async ({ json, watch }: JsonFlag & { readonly watch?: boolean }, self: Command) => {
+      if (watch === true) return watchCluster(self, terminal);
       const background = await queryBackground();
       const isShown = background.state !== 'stopped';
       // Print the background client's status first. It explains an expired login, which would make the rest fail.

@@ -6,7 +6,12 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import type { handleBidiStreamingCall, handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
+import type {
+  handleBidiStreamingCall,
+  handleServerStreamingCall,
+  handleUnaryCall,
+  UntypedServiceImplementation,
+} from "@grpc/grpc-js";
 import { Frame, Target } from "../../carry/v1/carry.ts";
 import {
   AddressReport,
@@ -211,6 +216,32 @@ export interface FindPathResponse {
   holders: string[];
   /** Whether every ready root proxy has one, so that it does not matter which one a load balancer picks. */
   isOnAll: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface WatchMembershipRequest {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface WatchMembershipResponse {
+  answeredBy: string;
+  /** The store revision at which this was the state. */
+  revision: bigint;
+  proxies: ProxyInfo[];
+  /** Sorted by leaf cluster and root proxy. Only administrators and auditors receive them. */
+  claims: WatchedClaim[];
+  /** The number of further claims, which did not fit in the message. */
+  omittedClaims: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The agent that serves a leaf cluster at one root proxy. */
+export interface WatchedClaim {
+  leaf: string;
+  proxy: string;
+  agent: string;
+  /** The fencing token, which is the store revision at which the claim was recorded. */
+  token: bigint;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2795,6 +2826,297 @@ export const FindPathResponse: MessageFns<FindPathResponse> = {
     message.tunnelRoundTripMs = object.tunnelRoundTripMs ?? undefined;
     message.holders = object.holders?.map((e) => e) || [];
     message.isOnAll = object.isOnAll ?? false;
+    return message;
+  },
+};
+
+function createBaseWatchMembershipRequest(): WatchMembershipRequest {
+  return { _unknownFields: {} };
+}
+
+export const WatchMembershipRequest: MessageFns<WatchMembershipRequest> = {
+  encode(message: WatchMembershipRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WatchMembershipRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWatchMembershipRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<WatchMembershipRequest>, I>>(base?: I): WatchMembershipRequest {
+    return WatchMembershipRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<WatchMembershipRequest>, I>>(_: I): WatchMembershipRequest {
+    const message = createBaseWatchMembershipRequest();
+    return message;
+  },
+};
+
+function createBaseWatchMembershipResponse(): WatchMembershipResponse {
+  return { answeredBy: "", revision: 0n, proxies: [], claims: [], omittedClaims: 0, _unknownFields: {} };
+}
+
+export const WatchMembershipResponse: MessageFns<WatchMembershipResponse> = {
+  encode(message: WatchMembershipResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.answeredBy !== "") {
+      writer.uint32(10).string(message.answeredBy);
+    }
+    if (message.revision !== 0n) {
+      if (BigInt.asUintN(64, message.revision) !== message.revision) {
+        throw new globalThis.Error("value provided for field message.revision of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.revision);
+    }
+    for (const v of message.proxies) {
+      ProxyInfo.encode(v!, writer.uint32(26).fork()).join();
+    }
+    for (const v of message.claims) {
+      WatchedClaim.encode(v!, writer.uint32(34).fork()).join();
+    }
+    if (message.omittedClaims !== 0) {
+      writer.uint32(40).uint32(message.omittedClaims);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WatchMembershipResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWatchMembershipResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.answeredBy = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.revision = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.proxies.push(ProxyInfo.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.claims.push(WatchedClaim.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.omittedClaims = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<WatchMembershipResponse>, I>>(base?: I): WatchMembershipResponse {
+    return WatchMembershipResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<WatchMembershipResponse>, I>>(object: I): WatchMembershipResponse {
+    const message = createBaseWatchMembershipResponse();
+    message.answeredBy = object.answeredBy ?? "";
+    message.revision = (object.revision !== undefined && object.revision !== null) ? BigInt(object.revision) : 0n;
+    message.proxies = object.proxies?.map((e) => ProxyInfo.fromPartial(e)) || [];
+    message.claims = object.claims?.map((e) => WatchedClaim.fromPartial(e)) || [];
+    message.omittedClaims = object.omittedClaims ?? 0;
+    return message;
+  },
+};
+
+function createBaseWatchedClaim(): WatchedClaim {
+  return { leaf: "", proxy: "", agent: "", token: 0n, _unknownFields: {} };
+}
+
+export const WatchedClaim: MessageFns<WatchedClaim> = {
+  encode(message: WatchedClaim, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.leaf !== "") {
+      writer.uint32(10).string(message.leaf);
+    }
+    if (message.proxy !== "") {
+      writer.uint32(18).string(message.proxy);
+    }
+    if (message.agent !== "") {
+      writer.uint32(26).string(message.agent);
+    }
+    if (message.token !== 0n) {
+      if (BigInt.asUintN(64, message.token) !== message.token) {
+        throw new globalThis.Error("value provided for field message.token of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.token);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WatchedClaim {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWatchedClaim();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.leaf = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.proxy = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.agent = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.token = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<WatchedClaim>, I>>(base?: I): WatchedClaim {
+    return WatchedClaim.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<WatchedClaim>, I>>(object: I): WatchedClaim {
+    const message = createBaseWatchedClaim();
+    message.leaf = object.leaf ?? "";
+    message.proxy = object.proxy ?? "";
+    message.agent = object.agent ?? "";
+    message.token = (object.token !== undefined && object.token !== null) ? BigInt(object.token) : 0n;
     return message;
   },
 };
@@ -8808,6 +9130,21 @@ export const AccessServiceService = {
     responseSerialize: (value: GetStatusResponse): Buffer => Buffer.from(GetStatusResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetStatusResponse => GetStatusResponse.decode(value),
   },
+  /**
+   * Sends the root proxies and the claims now, and again after each change. Changes in quick succession share a message.
+   * Ends with UNAVAILABLE when this root proxy drains. Call it again then; the next root proxy may start at an older revision.
+   */
+  watchMembership: {
+    path: "/xylem.access.v1.AccessService/WatchMembership" as const,
+    requestStream: false as const,
+    responseStream: true as const,
+    requestSerialize: (value: WatchMembershipRequest): Buffer =>
+      Buffer.from(WatchMembershipRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): WatchMembershipRequest => WatchMembershipRequest.decode(value),
+    responseSerialize: (value: WatchMembershipResponse): Buffer =>
+      Buffer.from(WatchMembershipResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): WatchMembershipResponse => WatchMembershipResponse.decode(value),
+  },
   /** Runs the checks of live state for which notifications are sent, such as offline machines and failed upgrades. */
   checkLiveState: {
     path: "/xylem.access.v1.AccessService/CheckLiveState" as const,
@@ -8914,6 +9251,11 @@ export interface AccessServiceServer extends UntypedServiceImplementation {
   findPath: handleUnaryCall<FindPathRequest, FindPathResponse>;
   /** Returns the state of the deployment, as seen by this root proxy and its peers. */
   getStatus: handleUnaryCall<GetStatusRequest, GetStatusResponse>;
+  /**
+   * Sends the root proxies and the claims now, and again after each change. Changes in quick succession share a message.
+   * Ends with UNAVAILABLE when this root proxy drains. Call it again then; the next root proxy may start at an older revision.
+   */
+  watchMembership: handleServerStreamingCall<WatchMembershipRequest, WatchMembershipResponse>;
   /** Runs the checks of live state for which notifications are sent, such as offline machines and failed upgrades. */
   checkLiveState: handleUnaryCall<CheckLiveStateRequest, CheckLiveStateResponse>;
   /**

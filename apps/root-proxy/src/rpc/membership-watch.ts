@@ -1,0 +1,98 @@
+/** Streams the membership and the claims, as this root proxy's registry reports them. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { status } from '@grpc/grpc-js';
+import type { ServerDuplexStream } from '@grpc/grpc-js';
+import { CountQuota, compareText } from '@xylem/base';
+import { StatusError } from '@xylem/grpc';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
+import { duplexOperation } from '@xylem/proxy/operations/operation';
+import type { Operation } from '@xylem/proxy/operations/operation';
+import { AccessService, access } from '@xylem/wire/access';
+import type { RegistryChannel } from '../registry/registry-channel.ts';
+import { proxyToWire } from '../tunnels/tunnel.ts';
+
+const MAX_WATCHES_PER_USER = 8;
+/** Keeps a message below the 4 MiB that clients accept, even with the longest names. */
+const MAX_WATCHED_CLAIMS = 15_000;
+/** Changes within this time after a message share the next one. */
+const MIN_PAUSE_MS = 100;
+const PAUSE_MS_PER_CLAIM = 0.2;
+
+type WatchCall = ServerDuplexStream<access.WatchMembershipRequest, access.WatchMembershipResponse>;
+
+export interface MembershipWatchDeps {
+  readonly proxy: string;
+  readonly link: Pick<RegistryChannel, 'view' | 'waitForViewChange'>;
+  readonly authorizer: Pick<DialAuthorizer, 'mayAudit'>;
+}
+
+export class MembershipWatches {
+  readonly #deps: MembershipWatchDeps;
+  readonly #quota = new CountQuota(MAX_WATCHES_PER_USER);
+  readonly #draining = new AbortController();
+
+  constructor(deps: MembershipWatchDeps) {
+    this.#deps = deps;
+  }
+
+  /** Resolves when the call ends, as it does with the caller's login. Rejects with a StatusError. */
+  async serve(call: WatchCall, user: string): Promise<void> {
+    if (this.#quota.acquire(user).kind === 'refused') {
+      const detail = `you already have ${MAX_WATCHES_PER_USER} watches at this root proxy; close one`;
+      throw new StatusError(status.RESOURCE_EXHAUSTED, detail);
+    }
+    const cancelled = new AbortController();
+    call.once('cancelled', () => cancelled.abort());
+    const signal = AbortSignal.any([cancelled.signal, this.#draining.signal]);
+    try {
+      await this.#sendChanges(call, user, signal);
+    } catch (error) {
+      if (!signal.aborted) throw error;
+      if (this.#draining.signal.aborted)
+        throw new StatusError(status.UNAVAILABLE, 'the root proxy is draining; watch again to reach another one');
+    } finally {
+      this.#quota.release(user);
+    }
+  }
+
+  /** Ends every watch. */
+  drain(): void {
+    this.#draining.abort();
+  }
+
+  async #sendChanges(call: WatchCall, user: string, signal: AbortSignal): Promise<never> {
+    const { link } = this.#deps;
+    let sent: Buffer = Buffer.alloc(0);
+    for (;;) {
+      signal.throwIfAborted();
+      const [view, message] = [link.view(), this.#describe(user)];
+      // A message for each revision would tell a user when sites that are hidden from them connect.
+      const content = Buffer.from(access.WatchMembershipResponse.encode({ ...message, revision: 0n }).finish());
+      // A slow reader gets the latest state instead of a backlog.
+      const isBehind = call.writableLength > 0;
+      if (view !== undefined && !isBehind && !content.equals(sent)) {
+        call.write(message);
+        sent = content;
+      }
+      await sleep(Math.max(MIN_PAUSE_MS, PAUSE_MS_PER_CLAIM * message.claims.length), undefined, { signal });
+      if (!isBehind) await link.waitForViewChange(message.revision, signal);
+    }
+  }
+
+  #describe(user: string): access.WatchMembershipResponse {
+    const { proxy: answeredBy, link, authorizer } = this.#deps;
+    const view = link.view();
+    const all = authorizer.mayAudit(user) ? (view?.allClaims() ?? []) : [];
+    const claims = all
+      .toSorted((a, b) => compareText(a.leaf, b.leaf) || compareText(a.proxy, b.proxy))
+      .slice(0, MAX_WATCHED_CLAIMS)
+      .map(({ leaf, proxy, agent, token }) => ({ leaf, proxy, agent, token }));
+    const proxies = view?.members().map(({ record }) => proxyToWire(record)) ?? [];
+    return { answeredBy, revision: view?.revision ?? 0n, proxies, claims, omittedClaims: all.length - claims.length };
+  }
+}
+
+export const WATCH_MEMBERSHIP: Operation<{ readonly watches: MembershipWatches }> = duplexOperation(
+  AccessService.watchMembership,
+  { caller: 'user', handle: (call, { watches, caller }) => watches.serve(call, caller.user) },
+);
