@@ -23,9 +23,13 @@ Open the web UI with this single-use sign-in link, and accept the certificate of
 Open a shell behind the firewall:
   $compose run --rm user ssh web.berlin
 
-Call the gRPC API: list the nodes, and fetch a page through a stream:
+Call the gRPC API: list the nodes, watch the members and their claims, and fetch a page through a stream:
   $compose run --rm grpcurl $api/ListNodes
+  $compose run --rm grpcurl $api/WatchMembership
   $token $compose run --rm -e TOKEN grpcurl $header -d '$open $request' $api/Dial
+
+Watch the same members and claims in etcd:
+  $compose exec etcd etcdctl watch --prefix /xylem/v1/
 
 Replace the root proxies one at a time. The shell stays open, and Mesh in the web UI shows the agents claim each new one:
   for p in p1 p2 p3; do $compose up -d --no-deps --force-recreate \$p && $compose exec -T \$p xylem ready; done

@@ -48,6 +48,13 @@ export function checkWelcome({ welcome, addUser, shell, curl, log }: WelcomeTool
   assert.match(frames.map(([, data = '']) => atob(data)).join(''), /Hello from berlin-web/);
   log('grpcurl lists the nodes and fetches a page');
 
+  // Each of these runs until it is stopped.
+  const watch = (line: string): string =>
+    shell(`timeout 10 ${line.replace(/ (run|exec) /, ' $1 -T ')} </dev/null || true`);
+  assert.match(watch(printed(/grpcurl .*WatchMembership/)), /"id": "p3"[^]*"leaf": "tokyo"/);
+  assert.match(watch(`${printed(/etcdctl watch/)} --rev 1`), /claims\/tokyo\/p3/);
+  log('grpcurl and etcdctl show the members and the claims');
+
   const listProxies = (): readonly string[] => shell('docker-compose ps -q p1 p2 p3').trim().split('\n');
   const before = listProxies();
   // The rotation starts once the shell has answered, and the shell gets its last command after the rotation.

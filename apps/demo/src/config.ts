@@ -13,6 +13,10 @@ const schema = z.strictObject({
     .min(1)
     .optional()
     .describe('directory for all state (default: .xylem/demo, or a temporary directory with --check)'),
+  etcd: z
+    .boolean()
+    .default(false)
+    .describe("keep the membership and the claims in a real etcd, not the registry's own store"),
   otlp: httpUrl('http://127.0.0.1:4318')
     .optional()
     .describe('OTLP/HTTP endpoint that receives the traces of all services'),

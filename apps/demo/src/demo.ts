@@ -21,12 +21,13 @@ export async function runDemo(config: DemoConfig): Promise<number> {
     : resolve(config.dir ?? join(REPOSITORY, '.xylem', 'demo'));
   const unlock = lockDirectory(directory);
   let onReady: (name: string) => void = () => {};
-  await unpackMissingTools(['ssh', 'sshd'], print);
+  await unpackMissingTools(['ssh', 'sshd', ...(config.etcd ? (['etcd', 'etcdctl'] as const) : [])], print);
   const tools = findHostTools();
   const deployment = await Deployment.prepare({
     directory,
     preferDefaults: !config.check,
     tools,
+    usesEtcd: config.etcd,
     otlpEndpoint: config.otlp,
     onReady: (name) => onReady(name),
   });

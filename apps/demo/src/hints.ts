@@ -28,16 +28,28 @@ export function formatHints(deployment: Deployment, control: string, directory: 
     styleText('bold', 'Use the tunnels'),
     ...format(listUses(deployment, shorten)),
     '',
-    styleText('bold', 'Call the gRPC API: list the nodes, and fetch a page through a stream (data is in base64)'),
+    styleText('bold', 'Call the gRPC API: list the nodes, watch the members, and fetch a page (data is in base64)'),
     ...listGrpcCalls(deployment, shorten).map((command) => `  ${command}`),
+    '',
+    styleText('bold', 'Watch the members and the claims in etcd'),
+    `  ${formatEtcdWatch(deployment, shorten)}`,
   ];
 }
 
+/** An unpacked program is not in the user's PATH. */
+function nameProgram(name: string): string | undefined {
+  return findProgram(name, systemPath()) === undefined ? findProgram(name) : name;
+}
+
+function formatEtcdWatch({ etcd }: Deployment, shorten: (path: string) => string): string {
+  if (etcd === undefined) return 'Start again with: npm start -- --etcd';
+  const { ca, cert, key } = etcd.tls;
+  const tls = `--cacert ${shorten(ca)} --cert ${shorten(cert)} --key ${shorten(key)}`;
+  return `${nameProgram('etcdctl') ?? 'etcdctl'} --endpoints ${etcd.endpoint} ${tls} watch --prefix /xylem/v1/`;
+}
+
 function listUses(deployment: Deployment, shorten: (path: string) => string): readonly Hint[] {
-  // An unpacked program is not in the user's PATH.
-  const [ssh, scp] = ['ssh', 'scp'].map((name) =>
-    findProgram(name, systemPath()) === undefined ? findProgram(name) : name,
-  );
+  const [ssh, scp] = ['ssh', 'scp'].map(nameProgram);
   const xylem = shorten(deployment.xylem);
   const { sshConfig, sshKey, curlConfig, webUi } = deployment;
   return [
@@ -53,7 +65,7 @@ function listUses(deployment: Deployment, shorten: (path: string) => string): re
           ],
         ] as const)),
     [`${xylem} ls`, 'list the nodes that you can reach'],
-    [`${xylem} status`, 'show which agent serves each root proxy'],
+    [`${xylem} status --watch`, 'show which agent serves each root proxy'],
     [`${xylem} connect echo.tokyo`, 'connect to an echo server (Ctrl-D exits)'],
   ];
 }
@@ -70,6 +82,7 @@ function listGrpcCalls(
   ];
   return [
     `${grpcurl} ${service}/ListNodes`,
+    `${grpcurl} ${service}/WatchMembership`,
     `TOKEN=$(cat ${shorten(join(path, 'access-token'))}) ${grpcurl} -expand-headers -H 'authorization: Bearer \${TOKEN}' -d '${frames.map((frame) => JSON.stringify(frame)).join(' ')}' ${service}/Dial`,
   ];
 }

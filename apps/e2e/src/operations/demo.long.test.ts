@@ -26,8 +26,8 @@ class Demo {
   readonly process: DemoProcess;
   text = '';
 
-  constructor(stateDir: string) {
-    this.process = spawn(process.execPath, [MAIN, '--dir', stateDir], { stdio: ['ignore', 'pipe', 'pipe'] });
+  constructor(stateDir: string, ...flags: string[]) {
+    this.process = spawn(process.execPath, [MAIN, '--dir', stateDir, ...flags], { stdio: ['ignore', 'pipe', 'pipe'] });
     for (const stream of [this.process.stdout, this.process.stderr]) {
       stream.on('data', (chunk: Buffer) => (this.text += chunk.toString()));
     }
@@ -79,7 +79,16 @@ async function runPrintedSsh(demo: Demo, stateDir: string): Promise<void> {
   assert.equal(await programOutput('ssh', ['-F', 'none', ...options, ...args, 'echo in']), 'in\n');
 }
 
-test('tells the story, runs the commands that it prints, and stops every process on SIGTERM', async () => {
+/** Starts a command that runs until it is stopped. Returns a function that waits for its output to match. */
+function follow(t, command: string) {
+  const child = spawn('sh', ['-c', `exec env ${command}`]);
+  t.after(() => child.kill());
+  let text = '';
+  child.stdout.on('data', (chunk) => (text += chunk));
+  return (expected: RegExp) => eventually(String(expected), () => expected.test(text), { describe: () => text });
+}
+
+test('tells the story, runs the commands that it prints, and stops every process on SIGTERM', async (t) => {
   const stateDir = join(directory, 'again');
   const demo = new Demo(stateDir);
   await demo.waitForOutput(/tokyo\/a1 dialled the load balancer, reached p\d and claimed it/);
@@ -100,7 +109,12 @@ test('tells the story, runs the commands that it prints, and stops every process
   ])
     assert.match((await runToCompletion('sh', ['-c', `${path}; ${command}`])).stderr, /unauthenticated.*xylem login/is);
 
+  const stream = follow(t, `${path} ${await demo.waitForOutput(/grpcurl .*WatchMembership/)}`);
+  const table = follow(t, await demo.waitForOutput(/\S+ status --watch/));
+  await Promise.all([stream(/"id": "p3"[^]*"leaf": "tokyo"/), table(/p1 +p2 +p3/)]);
+
   const rotation = await runPrinted(/\S+ rotate/);
+  await table(/p4 +p5 +p6\n/);
   assert.match(rotation, /tokyo\/a1 ignored the late list .* A naive agent would now/);
   assert.match(rotation, /becomes \{p4 p5 p6\}[^]*download arrived whole, and one shell answered all/);
   assert.doesNotMatch(rotation, /\blost /);
@@ -117,11 +131,15 @@ test('tells the story, runs the commands that it prints, and stops every process
   assert.deepEqual(findProcesses(stateDir), []);
 });
 
-test('restarts in the same directory and leaves no process behind when it is killed', async () => {
+test('restarts in the same directory on etcd, shows its records, and leaves no process behind when it is killed', async (t) => {
   // Reuse the directory and state of the first test.
   const stateDir = join(directory, 'again');
-  const demo = new Demo(stateDir);
+  const demo = new Demo(stateDir, '--etcd');
   await runPrintedSsh(demo, stateDir);
+  const watch = await demo.waitForOutput(/\S*etcdctl --endpoints .* watch --prefix \S+/);
+  await follow(t, `${watch} --rev 1`)(/^\/xylem\/v1\/proxies\/p1$[^]*^\/xylem\/v1\/claims\/tokyo\/p1$/m);
+  const anonymous = watch.replace(/--cert .*/, 'get / --command-timeout 1s');
+  assert.notEqual((await runToCompletion('sh', ['-c', anonymous])).code, 0);
   assert.ok(findProcesses(stateDir).length > 5);
   demo.process.kill('SIGKILL');
   await once(demo.process, 'close');

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ACCESS_TOKEN_FILE, logIn, requestSshCertificate, joinByToken } from '@xylem/api';
-import { Secret, writeKeyFile } from '@xylem/pki';
+import { Secret, createRootCa, writeKeyFile } from '@xylem/pki';
 import type { JoinIdentity } from '@xylem/api';
 import { parseHostPort } from '@xylem/net';
 import { seedRootCa, readRootCa } from '@xylem/testkit/authority';
@@ -20,12 +20,16 @@ import { PortAllocator } from './ports.ts';
 import { Service } from './processes/service.ts';
 import type { LogLine } from './processes/service.ts';
 import { waitForReadyEvent, waitReady } from './readiness.ts';
+import { startSecuredEtcd } from './secured-etcd.ts';
+import type { SecuredEtcd } from './secured-etcd.ts';
 
 export interface DeploymentOptions {
   readonly directory: string;
   /** Whether to use the default ports if they are free. */
   readonly preferDefaults: boolean;
   readonly tools: HostTools;
+  /** Whether the registry uses a real etcd instead of its embedded store. */
+  readonly usesEtcd?: boolean;
   /** Where services send their traces. */
   readonly otlpEndpoint?: string | undefined;
   /** Called during `start` when a component becomes ready. */
@@ -80,6 +84,8 @@ export class Deployment {
   readonly sshConfig: string | undefined;
   /** Path of the user's key for the SSH gateway, or undefined if OpenSSH is not installed. */
   readonly sshKey: string | undefined;
+  /** Set by `start`, if the deployment uses etcd. */
+  etcd: SecuredEtcd | undefined;
   readonly #options: DeploymentOptions;
   readonly #files: DeploymentFiles;
   readonly #ports: PortAllocator;
@@ -230,6 +236,7 @@ export class Deployment {
       const exits = await Promise.all(running.map((service) => service.stop(STOP_DEADLINE_MS)));
       killed.push(...running.filter((_, index) => exits[index]?.signal === 'SIGKILL').map(({ name }) => name));
     }
+    await this.etcd?.dispose();
     return killed;
   }
 
@@ -263,15 +270,30 @@ export class Deployment {
     this.#balancer?.writeLine(JSON.stringify([...this.proxies.values()].map(({ addresses }) => addresses.public)));
   }
 
+  /**
+   * Resolves with the settings of an empty store, because members from the previous run would delay startup until their
+   * leases expire. The CA is preserved in `dataDir`, so that the SSH gateway's host key stays the same.
+   */
+  async #prepareStore(dataDir: string): Promise<object> {
+    const earlier = await readRootCa({ dataDir });
+    const root = earlier ?? (await createRootCa(DOMAIN));
+    rmSync(dataDir, { recursive: true, force: true });
+    const { usesEtcd = false } = this.#options;
+    if (earlier !== undefined || usesEtcd) await seedRootCa({ dataDir }, root);
+    if (!usesEtcd) return { kind: 'embedded', dataDir };
+    this.etcd = await startSecuredEtcd(this.#files);
+    const [endpoints, { tls }] = [[this.etcd.endpoint], this.etcd];
+    const read = (path: string): string => readFileSync(path, 'utf8');
+    await seedRootCa({ endpoints, tls: { ca: read(tls.ca), cert: read(tls.cert), key: read(tls.key) } }, root);
+    return { kind: 'etcd', endpoints, tls };
+  }
+
   async #startRegistry(): Promise<void> {
     const component = this.#files.component('registry');
     const { listen, enrol } = this.#registry;
-    // Members from the previous run would delay startup until their leases expire. The CA is preserved so that the
-    // SSH gateway's host key stays the same.
-    const store = join(component.path, 'store');
-    const root = await readRootCa({ dataDir: store });
-    rmSync(store, { recursive: true, force: true });
-    if (root !== undefined) await seedRootCa({ dataDir: store }, root);
+    const store = await this.#prepareStore(join(component.path, 'store'));
+    // Otherwise the registry would take the empty store for one that was rolled back.
+    rmSync(join(component.path, 'store-checkpoint'), { force: true });
     const ops = await this.#ports.address(PORT.registryOps);
     this.#files.writeConfig(component, {
       telemetry: { otlpEndpoint: this.#options.otlpEndpoint },
@@ -282,7 +304,7 @@ export class Deployment {
       enrol: { listen: enrol },
       authority: { userTtlMs: USER_TTL_MS },
       dataDir: component.path,
-      store: { kind: 'embedded', dataDir: store },
+      store,
       policy: { file: this.#files.writeText('policy.yaml', POLICY) },
       audit: { file: join(component.path, 'audit') },
       ops: { listen: ops },

@@ -1,10 +1,13 @@
 import { TRUST_KEY, activeRoot, decodeTrust, planNewDeployment, createInitialTrust } from '@xylem/pki';
 import type { NewRoot } from '@xylem/pki';
 import { openEmbeddedStore, openEtcdStore } from '@xylem/store';
-import type { RecordStore } from '@xylem/store';
+import type { EtcdTls, RecordStore } from '@xylem/store';
 
 /** An open store, the data directory of an embedded store, or etcd endpoints. */
-export type StoreLocation = RecordStore | { readonly dataDir: string } | { readonly endpoints: readonly string[] };
+export type StoreLocation =
+  | RecordStore
+  | { readonly dataDir: string }
+  | { readonly endpoints: readonly string[]; readonly tls?: EtcdTls };
 
 /** Creates a new deployment whose CA is `root`. The store must not have a CA yet. */
 export async function seedRootCa(location: StoreLocation, root: NewRoot): Promise<void> {

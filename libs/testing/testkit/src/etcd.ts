@@ -18,7 +18,7 @@ export interface EtcdProcessOptions {
   readonly durable?: boolean;
   /** Additional command-line flags, such as `--quota-backend-bytes=16777216`. */
   readonly flags?: readonly string[];
-  /** Paths of the PEM files for serving clients over TLS. Defaults to plaintext. */
+  /** Paths of the PEM files for serving clients and peers over TLS. Defaults to plaintext. */
   readonly tls?: {
     readonly ca: string;
     readonly cert: string;
@@ -122,7 +122,7 @@ async function planMembers(size: number, options: Settings): Promise<readonly Me
     const dir = await mkdtemp(join(tmpdir(), 'xylem-etcd-'));
     drafts.push({ name: `e${index + 1}`, dir, port, peerPort, healthPort, options });
   }
-  const initialCluster = drafts.map((draft) => `${draft.name}=http://127.0.0.1:${draft.peerPort}`).join(',');
+  const initialCluster = drafts.map((draft) => `${draft.name}=${formatUrl(options, draft.peerPort)}`).join(',');
   return drafts.map((draft) => ({ ...draft, initialCluster }));
 }
 
@@ -140,7 +140,7 @@ class Member implements EtcdProcess {
     this.#logPath = join(plan.dir, 'etcd.log');
     this.port = plan.port;
     this.address = `127.0.0.1:${plan.port}`;
-    this.endpoint = `${plan.options.tls === undefined ? 'http' : 'https'}://${this.address}`;
+    this.endpoint = formatUrl(plan.options, plan.port);
     this.dataDir = join(plan.dir, 'data');
   }
 
@@ -208,10 +208,17 @@ async function healthy(port: number): Promise<boolean> {
   }
 }
 
+function formatUrl({ tls }: Settings, port: number): string {
+  return `${tls === undefined ? 'http' : 'https'}://127.0.0.1:${port}`;
+}
+
 function flags(plan: MemberPlan, program: string): readonly string[] {
   const { tls } = plan.options;
-  const clientUrl = `${tls === undefined ? 'http' : 'https'}://127.0.0.1:${plan.port}`;
-  const peerUrl = `http://127.0.0.1:${plan.peerPort}`;
+  const [clientUrl, peerUrl] = [plan.port, plan.peerPort].map((port) => formatUrl(plan.options, port));
+  const tlsFlags = [
+    ...(tls === undefined ? [] : [`cert-file=${tls.cert}`, `key-file=${tls.key}`]),
+    ...(tls?.requireClientCertificate === true ? ['client-cert-auth', `trusted-ca-file=${tls.ca}`] : []),
+  ];
   return [
     `--name=${plan.name}`,
     `--data-dir=${join(plan.dir, 'data')}`,
@@ -221,12 +228,10 @@ function flags(plan: MemberPlan, program: string): readonly string[] {
     `--initial-advertise-peer-urls=${peerUrl}`,
     `--initial-cluster=${plan.initialCluster}`,
     `--listen-metrics-urls=http://127.0.0.1:${plan.healthPort}`,
-    ...(tls === undefined ? [] : [`--cert-file=${tls.cert}`, `--key-file=${tls.key}`]),
-    ...(tls?.requireClientCertificate === true ? ['--client-cert-auth', `--trusted-ca-file=${tls.ca}`] : []),
+    // The port for peers also answers clients.
+    ...tlsFlags.flatMap((flag) => [`--${flag}`, `--peer-${flag}`]),
     `--heartbeat-interval=${plan.options.heartbeatIntervalMs}`,
     `--election-timeout=${plan.options.electionTimeoutMs}`,
-    '--logger=zap',
-    '--log-level=warn',
     ...(!plan.options.durable && supportsNoFsync(program) ? ['--unsafe-no-fsync'] : []),
     ...plan.options.flags,
   ];
