@@ -1,4 +1,5 @@
 import { UNANSWERED } from '@xylem/base';
+import { FairScheduler } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import { TIMEOUT_HEADER, handleUnreadUnary } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
@@ -22,7 +23,6 @@ import { RegistryService, SITE_PROXY_METHODS } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { toRequestError, toStatusError, trackRequest } from '../error-mapping.ts';
 import { readIpAddress } from '../cluster/membership/peer-address.ts';
-import { createTurns } from '../store/pacer.ts';
 import { rolledBackError } from '../store/rollback-hold.ts';
 import { withExplainedDeadline } from '../store/waits.ts';
 import { RegistryAuthorizer } from './authorizer.ts';
@@ -63,7 +63,8 @@ export class Dispatcher implements Relay {
   readonly #services: RegistryServices;
   readonly #hooks: DispatcherHooks;
   readonly #authorizer: RegistryAuthorizer;
-  readonly #awaitTurn = createTurns();
+  /** A page can send a request for each of its rows at once. Run back to back, they would keep root proxies waiting. */
+  readonly #webTurns = new FairScheduler({ quantum: 1, perTick: 1 });
 
   constructor(operations: readonly Operation[], services: RegistryServices, hooks: DispatcherHooks) {
     this.#operations = operations.filter((each) => each.needsBuiltInCa !== true || services.settings.tls === undefined);
@@ -169,8 +170,6 @@ export class Dispatcher implements Relay {
     proxy: StreamPeer,
   ): Promise<Buffer> {
     const { verifier, domain } = this.#services;
-    // A page can send a request for each of its rows at once.
-    await this.#awaitTurn();
     const token = await verifier.accessToken(accessToken);
     if (token.kind === 'refused') throw new RegistryRequestError('token-refused', token.detail);
     const { content, issuedAtMs, expiresAtMs: notAfterMs } = token;
@@ -178,6 +177,7 @@ export class Dispatcher implements Relay {
       const message = 'an SSH key or service account login cannot be used for administration in the web UI';
       throw new RegistryRequestError('denied', message);
     }
+    await this.#webTurns.turn(content.user);
     const operation = this.findUnary(method);
     const uris = [identityUri({ kind: 'user', user: content.user }, domain)];
     // Backdate the token's issue time as certificates are backdated, so that it matches the certificate of the same

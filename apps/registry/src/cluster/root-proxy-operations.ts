@@ -44,7 +44,7 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation<Services>[] = [
     viaRootProxy: 'never',
     // Fits `MAX_REPORTED` agents with all their nodes.
     maxBodyBytes: 6 * MIB,
-    // A root proxy sends 128 KiB, and one more agent, whose message had at most as much. A value takes at least two bytes.
+    // A report holds 128 KiB plus one agent of at most 128 KiB, and a value takes at least two bytes.
     maxValues: 150_000,
     handle: async ({ agents }, { inventory, callerName }) => {
       await inventory.report(callerName, agents.slice(0, MAX_REPORTED));

@@ -12,15 +12,6 @@ export function createPacer(): () => Promise<void> {
   };
 }
 
-/**
- * Returns a function that lets one caller go on in each iteration of the event loop, in the order of their calls.
- * Otherwise requests that arrive together run back to back, and delay root proxies for the sum of their costs.
- */
-export function createTurns(): () => Promise<void> {
-  let last: Promise<void> = Promise.resolve();
-  return () => (last = last.then(() => yieldToEventLoop()));
-}
-
 /** Runs a computation that yields between its steps, and lets other requests run in between. */
 export async function runPaced<Result>(steps: Iterator<void, Result>): Promise<Result> {
   const pace = createPacer();
