@@ -29,8 +29,9 @@ const FACTORY_METHODS = /^ {2}(?:create|fromPartial)<.*\n(?: {4}.*\n)* {2}\},\n/
 const UNKNOWN_FIELDS = /^ {4}if \(message\._unknownFields !== undefined\) \{\n(?: {6}.*\n)* {4}\}\n/gm;
 /** Matches the encoder of a response, which a browser only decodes. */
 const RESPONSE_ENCODERS = /(?<=^export const \w+Response: .*\n) {2}encode\(.*\n(?: {4}.*\n)* {2}\},\n/gm;
-/** Matches a service's method that takes a stream of requests, which a browser cannot send. */
-const STREAMING_METHODS = /^ {2}\w+: \{\n {4}path: .*\n {4}requestStream: true.*\n(?: {4}.*\n)* {2}\},\n/gm;
+/** Matches a service's streaming method, which a browser cannot call. */
+const STREAMING_METHODS =
+  /^ {2}\w+: \{\n {4}path: .*\n {4}(?:requestStream: true|.*\n {4}responseStream: true).*\n(?: {4}.*\n)* {2}\},\n/gm;
 
 /**
  * Removes the methods that a browser never calls, and moves the encoding of unknown fields into one function. Also marks the

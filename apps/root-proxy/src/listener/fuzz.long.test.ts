@@ -138,7 +138,7 @@ async function call(
   method: MethodDefinition<Buffer, Buffer>,
   ...messages: readonly Buffer[]
 ): Promise<void> {
-  if (!method.requestStream) {
+  if (!method.responseStream) {
     for (const message of messages) await channel.unary(method, message, ANSWER_MS).catch(() => undefined);
     return;
   }
@@ -147,6 +147,8 @@ async function call(
   for (const message of messages) stream.send(message);
   stream.end();
   const late = setTimeout(() => stream.cancel('no end in time'), ANSWER_MS);
+  // A watch never ends by itself.
+  if (!method.requestStream) for await (const _ of stream) stream.cancel('the first response is enough');
   await stream.closed;
   clearTimeout(late);
 }

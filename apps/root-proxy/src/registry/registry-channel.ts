@@ -43,6 +43,7 @@ export class RegistryChannel {
   #lastMessageAt = now();
   readonly #registries: readonly string[];
   #nextSession = Promise.withResolvers<void>();
+  #viewVersion = 0;
   /** The callers of `waitForViewChange` limit their own number. */
   readonly #viewChanges = new EventEmitter().setMaxListeners(0);
   #movedAt = -Infinity;
@@ -75,12 +76,18 @@ export class RegistryChannel {
     return this.#runner.link.view();
   }
 
-  /** Resolves once the view has another revision than this one, which is 0 for no view. Rejects when `signal` aborts. */
-  async waitForViewChange(revision: bigint, signal: AbortSignal): Promise<void> {
-    while ((this.view()?.revision ?? 0n) === revision) await once(this.#viewChanges, 'change', { signal });
+  /** Increases when the view changes, and when the session that keeps it current starts or ends. */
+  get viewVersion(): number {
+    return this.#viewVersion;
+  }
+
+  /** Resolves once `viewVersion` is above this one. Rejects when `signal` aborts. */
+  async waitForViewChange(version: number, signal: AbortSignal): Promise<void> {
+    if (this.#viewVersion === version) await once(this.#viewChanges, 'change', { signal });
   }
 
   viewChanged(): void {
+    this.#viewVersion += 1;
     this.#viewChanges.emit('change');
   }
 
@@ -168,11 +175,13 @@ export class RegistryChannel {
     this.#isFirstAttempt = true;
     this.#nextSession.resolve();
     this.#nextSession = Promise.withResolvers();
+    this.viewChanged();
   }
 
   markUnreachable(why: string, reason: SilenceReason = 'unreachable'): void {
     // A refusal stands until a registry accepts this root proxy again.
     if (this.#silent?.reason === 'denied' && reason === 'unreachable') return;
     this.#silent = { since: this.#silent?.since ?? now(), why, reason };
+    this.viewChanged();
   }
 }

@@ -26,8 +26,12 @@ test('a watch follows members and claims, within the role and the login of its u
     stream.end();
     const first = Promise.withResolvers();
     void (async () => {
-      for await (const { proxies, claims } of stream) {
-        seen.push([...proxies.map(({ id }) => id), ...claims.map((c) => `${c.leaf}/${c.agent}@${c.proxy}`)].join(' '));
+      for await (const { proxies, claims, registryConnected } of stream) {
+        if (!registryConnected) seen.push('outdated');
+        else
+          seen.push(
+            [...proxies.map(({ id }) => id), ...claims.map((c) => `${c.leaf}/${c.agent}@${c.proxy}`)].join(' '),
+          );
         first.resolve();
       }
     })();
@@ -41,7 +45,7 @@ test('a watch follows members and claims, within the role and the login of its u
   await auditor.shows('p1 berlin/a1@p1');
   await world.proxy('p2');
   await Promise.all([user.shows('p1 p2'), auditor.shows('p1 p2 berlin/a1@p1 berlin/a1@p2')]);
-  assert.deepEqual(user.seen, ['p1', 'p1 p2'], 'a user learns of no claim, nor of its time');
+  assert.deepEqual(user.seen, ['p1', 'p1 p2'], 'a user learns of no claim');
 
   const { policyVersion } = p1.status();
   await admin.setPolicy(OPEN_POLICY);
@@ -61,6 +65,8 @@ test('a watch follows members and claims, within the role and the login of its u
     return Promise.race([first.then(() => true), stream.closed.then(() => false)]);
   });
 
+  await world.registry.stop();
+  await user.shows('outdated');
   await p1.stop();
   const end = await user.stream.closed;
   assert.deepEqual([end.code, /draining/.test(end.detail)], [status.UNAVAILABLE, true]);

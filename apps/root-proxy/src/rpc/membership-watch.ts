@@ -22,7 +22,7 @@ type WatchCall = ServerDuplexStream<access.WatchMembershipRequest, access.WatchM
 
 export interface MembershipWatchDeps {
   readonly proxy: string;
-  readonly link: Pick<RegistryChannel, 'view' | 'waitForViewChange'>;
+  readonly link: Pick<RegistryChannel, 'view' | 'viewVersion' | 'silence' | 'waitForViewChange'>;
   readonly authorizer: Pick<DialAuthorizer, 'mayAudit'>;
 }
 
@@ -65,17 +65,17 @@ export class MembershipWatches {
     let sent: Buffer = Buffer.alloc(0);
     for (;;) {
       signal.throwIfAborted();
-      const [view, message] = [link.view(), this.#describe(user)];
-      // A message for each revision would tell a user when sites that are hidden from them connect.
+      const [version, message] = [link.viewVersion, this.#describe(user)];
+      // Many revisions change nothing that this user sees.
       const content = Buffer.from(access.WatchMembershipResponse.encode({ ...message, revision: 0n }).finish());
       // A slow reader gets the latest state instead of a backlog.
       const isBehind = call.writableLength > 0;
-      if (view !== undefined && !isBehind && !content.equals(sent)) {
+      if (!isBehind && !content.equals(sent)) {
         call.write(message);
         sent = content;
       }
       await sleep(Math.max(MIN_PAUSE_MS, PAUSE_MS_PER_CLAIM * message.claims.length), undefined, { signal });
-      if (!isBehind) await link.waitForViewChange(message.revision, signal);
+      if (!isBehind) await link.waitForViewChange(version, signal);
     }
   }
 
@@ -88,7 +88,15 @@ export class MembershipWatches {
       .slice(0, MAX_WATCHED_CLAIMS)
       .map(({ leaf, proxy, agent, token }) => ({ leaf, proxy, agent, token }));
     const proxies = view?.members().map(({ record }) => proxyToWire(record)) ?? [];
-    return { answeredBy, revision: view?.revision ?? 0n, proxies, claims, omittedClaims: all.length - claims.length };
+    const [revision, omittedClaims] = [view?.revision ?? 0n, all.length - claims.length];
+    return {
+      answeredBy,
+      revision,
+      proxies,
+      claims,
+      omittedClaims,
+      registryConnected: link.silence().reason === undefined,
+    };
   }
 }
 

@@ -1,7 +1,7 @@
 /** What the package `xylem-discovery` exports: greedy discovery and claims, for a service with its own transport. */
 export { Driver } from '@xylem/base';
 export type { AgentId, Clock, DialId, FencingToken, Incarnation, InstanceNonce } from '@xylem/base';
-export type { LeafId, ProxyId, Random, TunnelId } from '@xylem/base';
+export type { Instant, LeafId, ProxyId, Random, TunnelId } from '@xylem/base';
 export { GreedyDiscovery } from './agent/greedy-discovery.ts';
 export { defaultLeafConfig } from './agent/types.ts';
 export type { LeafConfig, LeafEffect, LeafEvent, LeafStatus } from './agent/types.ts';

@@ -161,8 +161,11 @@ function fetchReport(command: Command, color: boolean): Promise<StatusReport> {
 function watchCluster(command: Command, terminal: Terminal): Promise<never> {
   const local = selectLocalServices(command);
   const config = local === undefined ? loadClientConfig(connectionFlags(command)) : local.servers[0]?.config;
-  if (config === undefined) throw new CommandError(STATUS.usage, '--watch needs a login; run: xylem login');
-  return watchStatus(config, async () => (await fetchReport(command, terminal.color)).text, terminal);
+  if (config === undefined)
+    throw new CommandError(STATUS.usage, '--watch needs a root proxy to ask; run xylem login, or add --root');
+  const fetchText = (): Promise<string> =>
+    fetchReport(command, terminal.color).then(({ text, note = '' }) => `${text}${note}`);
+  return watchStatus(config, fetchText, terminal);
 }
 
 export function addStatusCommand(program: Command, terminal: Terminal): void {

@@ -9,12 +9,16 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 
 /** Shows what the stream does not announce: standby tunnels, and claims for a user who is no auditor. */
 const REFRESH_MS = 5_000;
+/** Each request for the status asks every root proxy, so a series of changes shares one. */
+const MIN_PAUSE_MS = 250;
+const PAUSE_MS_PER_CHARACTER = 0.01;
 const RETRY_MS = 1_000;
+const TRANSIENT: readonly number[] = [STATUS.unavailable, STATUS.temporary];
 const CLEAR = '\u001b[H\u001b[J';
 
 /**
  * Prints the status again whenever it has changed, until interrupted. Rejects if the first request fails, or if a later
- * one fails for another cause than an unavailable root proxy.
+ * one fails for a cause that will not pass.
  */
 export async function watchStatus(
   config: ClientConfig,
@@ -29,12 +33,12 @@ export async function watchStatus(
     for (;;) {
       const next = once(changes, 'change', { signal: AbortSignal.timeout(REFRESH_MS) }).catch(() => undefined);
       const text = await fetchText().catch((error: unknown) => {
-        if (shown === undefined || !(error instanceof CommandError) || error.status !== STATUS.unavailable) throw error;
+        if (shown === undefined || !(error instanceof CommandError) || !TRANSIENT.includes(error.status)) throw error;
         return `${error.message}\n`;
       });
       if (text !== shown) terminal.out(terminal.rows === undefined ? `${text}\n` : `${CLEAR}${text}`);
       shown = text;
-      await next;
+      await Promise.all([next, sleep(Math.max(MIN_PAUSE_MS, PAUSE_MS_PER_CHARACTER * text.length))]);
     }
   } finally {
     stopped.abort();
@@ -44,13 +48,17 @@ export async function watchStatus(
 /** Follows the stream through one root proxy after another. Requests for the status report any failure. */
 async function announceChanges(config: ClientConfig, onChange: () => void, until: AbortSignal): Promise<void> {
   while (!until.aborted) {
+    let pauseMs = REFRESH_MS;
     await withRootProxy(config, async (root) => {
       const stream = root.stream(AccessService.watchMembership);
       using _listener = addAbortListener(until, () => stream.cancel('the command has ended'));
       stream.send({});
-      for await (const _message of stream) onChange();
+      for await (const _message of stream) {
+        pauseMs = RETRY_MS;
+        onChange();
+      }
     }).catch(() => undefined);
-    onChange();
-    await sleep(RETRY_MS, undefined, { signal: until }).catch(() => undefined);
+    // A root proxy of 0.8 has no such stream, and is asked again only as often as the status is.
+    await sleep(pauseMs, undefined, { signal: until }).catch(() => undefined);
   }
 }

@@ -13,7 +13,7 @@ import type { RegistryChannel } from '../../registry/registry-channel.ts';
 
 export interface BrowserRpcBridgeDeps {
   readonly domain: string;
-  readonly link: Pick<RegistryChannel, 'view' | 'waitForViewChange'>;
+  readonly link: Pick<RegistryChannel, 'viewVersion' | 'waitForViewChange'>;
   /** Looks up a method of the public port. */
   readonly findMethod: (path: string) => MethodBinding | undefined;
   /** Forwards an AdminService call to a registry, which authorises it. Rejects with a StatusError. */
@@ -82,12 +82,12 @@ export class BrowserRpcBridge {
     this.#live.set(user, open + 1);
     try {
       while (socket.readyState === socket.OPEN) {
-        const revision = this.#link.view()?.revision ?? 0n;
+        const { viewVersion } = this.#link;
         const answer = await this.call(path, Buffer.alloc(0), await again());
         if (socket.bufferedAmount > MAX_WAITING_BYTES) return socket.terminate();
         socket.send(answer);
         const soonestMs = path === AccessService.getStatus.path ? CHANGED_MESH_MS : LIVE_MS;
-        await this.#pause(Math.max(soonestMs, answer.length / LIVE_BYTES_PER_MS), revision, closed.signal);
+        await this.#pause(Math.max(soonestMs, answer.length / LIVE_BYTES_PER_MS), viewVersion, closed.signal);
       }
     } finally {
       const left = (this.#live.get(user) ?? 1) - 1;
@@ -97,11 +97,11 @@ export class BrowserRpcBridge {
   }
 
   /** Waits for `minMs`, and then until the view has changed or `LIVE_MS` have passed, unless `signal` aborts. */
-  async #pause(minMs: number, revision: bigint, signal: AbortSignal): Promise<void> {
+  async #pause(minMs: number, viewVersion: number, signal: AbortSignal): Promise<void> {
     const due = new AbortController();
     const timer = setTimeout(() => due.abort(), LIVE_MS);
     await sleep(minMs, undefined, { signal })
-      .then(() => this.#link.waitForViewChange(revision, due.signal))
+      .then(() => this.#link.waitForViewChange(viewVersion, due.signal))
       .catch(() => undefined);
     clearTimeout(timer);
   }

@@ -232,6 +232,8 @@ export interface WatchMembershipResponse {
   claims: WatchedClaim[];
   /** The number of further claims, which did not fit in the message. */
   omittedClaims: number;
+  /** False while the responding root proxy has no session with a registry. The other fields may then be outdated or empty. */
+  registryConnected: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2890,7 +2892,15 @@ export const WatchMembershipRequest: MessageFns<WatchMembershipRequest> = {
 };
 
 function createBaseWatchMembershipResponse(): WatchMembershipResponse {
-  return { answeredBy: "", revision: 0n, proxies: [], claims: [], omittedClaims: 0, _unknownFields: {} };
+  return {
+    answeredBy: "",
+    revision: 0n,
+    proxies: [],
+    claims: [],
+    omittedClaims: 0,
+    registryConnected: false,
+    _unknownFields: {},
+  };
 }
 
 export const WatchMembershipResponse: MessageFns<WatchMembershipResponse> = {
@@ -2912,6 +2922,9 @@ export const WatchMembershipResponse: MessageFns<WatchMembershipResponse> = {
     }
     if (message.omittedClaims !== 0) {
       writer.uint32(40).uint32(message.omittedClaims);
+    }
+    if (message.registryConnected !== false) {
+      writer.uint32(48).bool(message.registryConnected);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2977,6 +2990,14 @@ export const WatchMembershipResponse: MessageFns<WatchMembershipResponse> = {
             message.omittedClaims = reader.uint32();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.registryConnected = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3007,6 +3028,7 @@ export const WatchMembershipResponse: MessageFns<WatchMembershipResponse> = {
     message.proxies = object.proxies?.map((e) => ProxyInfo.fromPartial(e)) || [];
     message.claims = object.claims?.map((e) => WatchedClaim.fromPartial(e)) || [];
     message.omittedClaims = object.omittedClaims ?? 0;
+    message.registryConnected = object.registryConnected ?? false;
     return message;
   },
 };

@@ -1,0 +1,21 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { watchStatus } from './watch.ts';
+
+const fail = (status) => new CommandError(STATUS[status], status);
+
+for (const [name, answers, printed] of [
+  ['a first failure ends the command', [fail('unavailable')], []],
+  ['an unchanged status is printed once', ['a', 'a', 'b', fail('denied')], ['a\n', 'b\n']],
+  ['a lost root proxy is reported', ['a', fail('unavailable'), 'a', fail('denied')], ['a\n', 'unavailable\n\n', 'a\n']],
+  ['so is an overloaded one', ['a', fail('temporary'), fail('denied')], ['a\n', 'temporary\n\n']],
+])
+  test(name as string, async (t) => {
+    t.mock.method(AbortSignal, 'timeout', () => AbortSignal.abort());
+    const [left, output] = [[...answers], []];
+    const fetchText = async () => (left[0] instanceof Error ? Promise.reject(left.shift()) : left.shift());
+    // Without a login there is no stream, as with a root proxy of 0.8.
+    await assert.rejects(watchStatus({}, fetchText, { out: (text) => output.push(text) }), answers.at(-1));
+    assert.deepEqual(output, printed);
+  });
