@@ -1,7 +1,9 @@
 /** Tests the metrics, alert rules and dashboard in `deploy/` with a real Prometheus that scrapes real services. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { get } from 'node:http';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -45,6 +47,13 @@ async function register(leaf: string): Promise<void> {
   await etcdctl(etcd.endpoint, ['put', `/xylem/authority/v1/identities/${identity}`], JSON.stringify(record));
 }
 
+async function requestApp(): Promise<void> {
+  const headers = { host: 'web-berlin.localhost', 'xylem-authorization': `Bearer ${rig.accessToken}` };
+  const [response] = await once(get(`http://${p1.addresses.public}/healthz`, { headers }), 'response');
+  await response.toArray();
+  assert.equal(response.statusCode, 200);
+}
+
 before(async () => {
   etcd = await startEtcd();
   await Promise.all(['berlin', 'tokyo'].map(register));
@@ -62,10 +71,15 @@ before(async () => {
   // Remove the `for` durations so that alerts fire immediately.
   const rules = join(rig.directory, 'alerts.yml');
   writeFileSync(rules, readFileSync(RULES, 'utf8').replaceAll(/^ +for: .*\n/gm, ''));
+  // Any web server will do as the app of the default policy.
+  const nodes = [
+    { name: 'echo', ports: [{ port: ECHO_PORT, address: rig.echoAddress }] },
+    { name: 'web', ports: [{ port: 80, address: targets[0] }] },
+  ];
   [prometheus, tokyo] = await Promise.all([
     Prometheus.start(rig, rules, { registry: targets.slice(0, 1), 'root-proxy': targets.slice(1) }),
     rig.startAgent('tokyo', 'a1', { root, echo: UNROUTABLE_ADDRESS }),
-    rig.startAgent('berlin', 'a1', { root }),
+    rig.startAgent('berlin', 'a1', { root, config: { nodes } }),
   ]);
 });
 
@@ -89,6 +103,7 @@ test('every dashboard panel has data, and no alert fires in a healthy deployment
     for (const { expr } of queries) {
       const query = expr.replaceAll('$__rate_interval', '1m');
       const hasData = async (): Promise<boolean> => {
+        if (query.includes('xylem_app_')) await requestApp();
         const values = await prometheus.query(query);
         return values.length > 0 && !values.some(Number.isNaN);
       };
