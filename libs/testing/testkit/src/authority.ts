@@ -7,7 +7,7 @@ import type { EtcdTls, RecordStore } from '@xylem/store';
 export type StoreLocation =
   | RecordStore
   | { readonly dataDir: string }
-  | { readonly endpoints: readonly string[]; readonly tls?: EtcdTls };
+  | { readonly endpoints: readonly string[]; readonly tls?: EtcdTls | undefined };
 
 /** Creates a new deployment whose CA is `root`. The store must not have a CA yet. */
 export async function seedRootCa(location: StoreLocation, root: NewRoot): Promise<void> {

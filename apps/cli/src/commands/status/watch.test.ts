@@ -13,8 +13,12 @@ for (const [name, answers, printed] of [
 ])
   test(name as string, async (t) => {
     t.mock.method(AbortSignal, 'timeout', () => AbortSignal.abort());
-    const [left, output] = [[...answers], []];
-    const fetchText = async () => (left[0] instanceof Error ? Promise.reject(left.shift()) : left.shift());
+    const [left, output] = [answers.values(), []];
+    const fetchText = async () => {
+      const { value } = left.next();
+      if (value instanceof Error) throw value;
+      return value;
+    };
     // Without a login there is no stream, as with a root proxy of 0.8.
     await assert.rejects(watchStatus({}, fetchText, { out: (text) => output.push(text) }), answers.at(-1));
     assert.deepEqual(output, printed);

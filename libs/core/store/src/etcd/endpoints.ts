@@ -8,8 +8,8 @@ import { toResolvedTarget } from './name-resolver.ts';
 /** PEM texts for `https` endpoints. Never logged. */
 export interface EtcdTls {
   readonly ca: string;
-  readonly cert?: string;
-  readonly key?: string;
+  readonly cert?: string | undefined;
+  readonly key?: string | undefined;
 }
 
 export interface EtcdEndpoint {
