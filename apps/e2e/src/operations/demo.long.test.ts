@@ -137,7 +137,9 @@ test('restarts in the same directory on etcd, shows its records, and leaves no p
   const demo = new Demo(stateDir, '--etcd');
   await runPrintedSsh(demo, stateDir);
   const watch = await demo.waitForOutput(/\S*etcdctl --endpoints .* watch --prefix \S+/);
-  await follow(t, `${watch} --rev 1`)(/^\/xylem\/v1\/proxies\/p1$[^]*^\/xylem\/v1\/claims\/tokyo\/p1$/m);
+  await t.test('etcdctl shows a member and its claim', (step) =>
+    follow(step, `${watch} --rev 1`)(/^\/xylem\/v1\/proxies\/p1$[^]*^\/xylem\/v1\/claims\/tokyo\/p1$/m),
+  );
   const anonymous = watch.replace(/--cert .*/, 'get / --command-timeout 1s');
   assert.notEqual((await runToCompletion('sh', ['-c', anonymous])).code, 0);
   assert.ok(findProcesses(stateDir).length > 5);
