@@ -60,10 +60,5 @@ export async function loadEtcdOptions(store: EtcdSettings): Promise<Parameters<t
 }
 
 function readTls({ ca, cert, key }: NonNullable<EtcdSettings['tls']>): EtcdTls {
-  const pem = (path: string): string => readTextFile(path);
-  return {
-    ca: pem(ca),
-    ...(cert === undefined ? {} : { cert: pem(cert) }),
-    ...(key === undefined ? {} : { key: pem(key) }),
-  };
+  return { ca: readTextFile(ca), cert: cert && readTextFile(cert), key: key && readTextFile(key) };
 }
