@@ -1,4 +1,4 @@
-// @test-alone: it replaces the browser's globals, and counts the page's changes from zero.
+// @test-alone: it overwrites browser globals, and expects `changeCount` to start at 0.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as settle } from 'node:timers/promises';
