@@ -6,6 +6,9 @@ import { StoreMirror } from '../../store/mirror.ts';
 import { CurrentFacts } from './current-facts.ts';
 
 test('a large store is read in slices, and observed once, with the changes that were made meanwhile', async (t) => {
+  // Each look at the clock uses up a slice, however fast the machine is.
+  let nowMs = 0;
+  t.mock.method(performance, 'now', () => (nowMs += 1_000));
   const kvs = Array.from({ length: 2_500 }, (_, index) => ({ key: labelsKey(`s${index}`), value: 'old' }));
   const mirror = new StoreMirror({ list: async () => ({ kvs, revision: 7n }), openWatch() {}, onLost() {} });
   const observations = [];
