@@ -1,4 +1,3 @@
-import { isDeepStrictEqual } from 'node:util';
 import type { OfferedNetwork } from '@xylem/agent/networks/schema';
 import { MAX_NETWORK_LIST_BYTES } from '@xylem/agent/networks/schema';
 import { describeHost } from '@xylem/agent/nodes/host-info';
@@ -8,8 +7,7 @@ import { withDeadline } from '@xylem/net';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
 import { AgentRunner, DialFence, GreedyDiscovery } from '@xylem/discovery';
 import type { AgentHost, LeafConfig, LeafEffect, LeafEvent, LeafStatus } from '@xylem/discovery';
-import { isTunnelId } from '@xylem/base';
-import type { DialId, ProxyId, TunnelId } from '@xylem/base';
+import type { ProxyId, TunnelId } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import type { TlsSource } from '@xylem/pki';
 import type { StatementVerifier } from '@xylem/pki/statements';
@@ -24,10 +22,9 @@ import { DiscoveryObserver } from '../telemetry/discovery-observer.ts';
 import type { DiscoveryDialDetails } from '../telemetry/discovery-observer.ts';
 import { DiscoveryTracer } from '../telemetry/discovery-tracer.ts';
 import { AdaptiveKeepalive } from '../tunnel/adaptive-keepalive.ts';
-import { AgentTunnel } from '../tunnel/agent-tunnel.ts';
-import type { DiscoveryMessage, TunnelCloseInfo } from '../tunnel/agent-tunnel.ts';
-import { attach, createRootChannel } from '../tunnel/attach.ts';
-import type { AttachedTunnel, AttachResult } from '../tunnel/attach.ts';
+import type { AgentTunnel, DiscoveryMessage, TunnelCloseInfo } from '../tunnel/agent-tunnel.ts';
+import { createRootChannel } from '../tunnel/attach.ts';
+import type { AttachedTunnel } from '../tunnel/attach.ts';
 import type { DialHandlerDeps } from '../tunnel/dial-handler.ts';
 import { verifyGossip, verifySiteList } from '../trust/gossip-verification.ts';
 import { PolicyReceiver } from '../trust/policy-receiver.ts';
@@ -36,6 +33,8 @@ import { PROTOCOL_VERSIONS } from '../version.ts';
 import { PoolReporter, buildPoolReport } from './pool-report.ts';
 import type { AddressFinder } from './address-finder.ts';
 import { SiteProxyTunnels } from './site-proxies.ts';
+import { TunnelDialer } from './tunnel-dialer.ts';
+import type { DialEffect, DialPlan } from './tunnel-dialer.ts';
 import { toLeafEvent } from './tunnel-events.ts';
 
 export interface DiscoveryAgentDeps {
@@ -79,8 +78,6 @@ const NOT_OPTED_IN: wire.UpgradeStatus = {
   detail: '',
 };
 
-type DialEffect = Extract<LeafEffect, { type: 'dial' }>;
-
 /** Extra time that shutdown waits after the drain deadline, so that tunnels can send GOODBYE. */
 const LEAVE_MARGIN_MS = 2_000;
 /** How long a handover waits for its GOODBYE messages. Closing the sockets frees the claims too. */
@@ -110,14 +107,12 @@ export class DiscoveryAgent implements AgentHost {
   readonly #tracer: DiscoveryTracer;
   readonly #reporter: PoolReporter;
   readonly #keepalive: AdaptiveKeepalive;
-  readonly #dials = new Map<DialId, AbortController>();
-  readonly #tunnels = new Map<TunnelId, AgentTunnel>();
+  readonly #dialer: TunnelDialer;
+  readonly #tunnels: TunnelDialer['tunnels'];
   readonly #policyReceivers = new WeakMap<AgentTunnel, PolicyReceiver>();
   /** Created when the first list of site proxies arrives. */
   #site: SiteProxyTunnels | undefined;
-  #serial = 0;
   #wasDialSlow = false;
-  #isHandingOver = false;
   #left: (() => void) | undefined;
 
   constructor(config: LeafConfig, deps: DiscoveryAgentDeps) {
@@ -129,6 +124,16 @@ export class DiscoveryAgent implements AgentHost {
     deps.policy.onUpdate(() => this.#refreshAddresses());
     const discovery = new GreedyDiscovery(config, SYSTEM_RANDOM, SYSTEM_CLOCK.now());
     this.runner = new AgentRunner(discovery, new DialFence(), SYSTEM_CLOCK, this);
+    this.#dialer = new TunnelDialer({
+      idPrefix: 't',
+      runner: this.runner,
+      dialDeps: deps.dialDeps,
+      owner: this,
+      plan: (id, effect) => this.#planDial(id, effect),
+      describeOffer: () => this.#describeOffer(),
+      onDialled: (tunnel) => this.#dialled(tunnel),
+    });
+    this.#tunnels = this.#dialer.tunnels;
     this.#observer = new DiscoveryObserver(
       deps.telemetry,
       deps.audit,
@@ -182,7 +187,7 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   #listAllTunnels(): readonly AgentTunnel[] {
-    return [...this.#tunnels.values(), ...(this.#site?.tunnels.values() ?? [])];
+    return [...this.#tunnels.values(), ...(this.#site?.dialer.tunnels.values() ?? [])];
   }
 
   #describeOffer(): wire.Offer {
@@ -231,12 +236,8 @@ export class DiscoveryAgent implements AgentHost {
   async closeForHandover(): Promise<void> {
     const left = Promise.withResolvers<void>();
     this.#left = left.resolve;
-    this.#isHandingOver = true;
-    this.runner.stop();
     this.#reporter.stop();
-    for (const dial of this.#dials.values()) dial.abort();
-    for (const tunnel of this.#tunnels.values()) tunnel.closeForHandover();
-    this.#site?.closeForHandover();
+    for (const dialer of [this.#dialer, this.#site?.dialer]) dialer?.closeForHandover();
     this.#resolveIfDrained();
     await withDeadline(left.promise, HANDOVER_GOODBYE_MS);
   }
@@ -285,25 +286,11 @@ export class DiscoveryAgent implements AgentHost {
 
   perform(effect: LeafEffect): void {
     this.#observer.effect(effect);
-    switch (effect.type) {
-      case 'dial':
-        return void this.#dial(effect);
-      case 'cancelDial':
-        return this.#dials.get(effect.dial)?.abort();
-      case 'challengeTunnel':
-        return this.#tunnels.get(effect.tunnel)?.pings.relayLost();
-      case 'closeTunnel':
-        return this.#tunnels.get(effect.tunnel)?.close(effect.reason, effect.deadline);
-    }
+    this.#dialer.perform(effect);
   }
 
-  async #dial(effect: DialEffect): Promise<void> {
-    const { dial, target, replaces, deadline } = effect;
+  #planDial(id: TunnelId, { target, replaces }: DialEffect): DialPlan {
     const started = performance.now();
-    this.#serial += 1;
-    const id = `t${this.#serial}`;
-    const abort = new AbortController();
-    this.#dials.set(dial, abort);
     const span = this.#deps.telemetry.tracing.startSpan(SPAN.discoveryDial, {
       kind: 'client',
       traceparent: this.#tracer.findDialParent(started),
@@ -313,60 +300,42 @@ export class DiscoveryAgent implements AgentHost {
         ...(target === undefined ? {} : { [ATTRIBUTE.proxy]: target }),
       },
     });
-    const hello = this.#hello(id, target, replaces, span.traceparent);
-    const result = await attach({
-      root: this.#deps.root,
-      proxy: this.#deps.proxy,
-      transport: this.#deps.transport,
-      domain: this.#deps.domain,
-      tls: this.#deps.tls,
-      hello,
+    const finish = (hasConnected: boolean): DiscoveryDialDetails => {
+      span.end();
+      const tookMs = Math.round(performance.now() - started);
+      // A dial that did not connect says nothing about the link's speed.
+      this.#wasDialSlow = tookMs > SLOW_DIAL_MS && hasConnected;
+      return { target, tookMs, traceparent: span.traceparent };
+    };
+    const { root, proxy, transport, domain, tls } = this.#deps;
+    return {
+      root,
+      proxy,
+      transport,
+      domain,
+      tls,
+      hello: this.#hello(id, target, replaces, span.traceparent),
       refusal: (peer) => this.#deps.policy.refusal(peer),
       denied: () => this.#deps.trustChanged(Number.POSITIVE_INFINITY),
-      timeoutMs: Math.max(1, deadline - started),
-      signal: abort.signal,
-    });
-    this.#dials.delete(dial);
-    if (result.kind === 'failed') span.fail(result.reason, result.detail);
-    else span.setAttribute(ATTRIBUTE.proxy, result.attached.proxy);
-    span.end();
-    const tookMs = Math.round(performance.now() - started);
-    // A dial that did not connect says nothing about the link's speed.
-    this.#wasDialSlow = tookMs > SLOW_DIAL_MS && (result.kind === 'attached' || result.error === undefined);
-    const details = { target, tookMs, traceparent: span.traceparent };
-    this.#dialEnded(effect.dial, id, result, details, hello);
-    this.#resolveIfDrained();
+      onFailed: (event, failure) => {
+        span.fail(failure.reason, failure.detail);
+        this.#observer.dialFailed(event, finish(failure.error === undefined), failure);
+      },
+      onOpened: (event, tunnel) => {
+        span.setAttribute(ATTRIBUTE.proxy, event.proxy);
+        if (this.#deps.metered === true) this.#keepalive.tunnelOpened(tunnel);
+        this.#observer.established(event, finish(true));
+        tunnel.report(buildPoolReport(this.status()));
+        // The upgrade status may have changed since the hello was sent.
+        if (this.upgrades !== undefined) tunnel.reportUpgrade(this.upgrades.status);
+      },
+    };
   }
 
-  #dialEnded(
-    dial: DialId,
-    id: string,
-    result: AttachResult,
-    details: DiscoveryDialDetails,
-    advertised: wire.Offer,
-  ): void {
-    if (result.kind === 'failed') {
-      const event: LeafEvent = { type: 'dialFailed', dial, reason: result.reason, retryAfterMs: result.retryAfterMs };
-      this.#observer.dialFailed(event, details, result);
-      return this.runner.feed(event);
-    }
-    const { attached } = result;
-    if (this.#isHandingOver) return attached.channel.close();
-    const { proxy, incarnation, via } = attached;
-    if (!isTunnelId(id)) throw new Error(`assertion failed: ${id} is not a valid tunnel ID`);
-    const tunnel = new AgentTunnel(id, attached, this.#deps.dialDeps, this);
-    this.#tunnels.set(id, tunnel);
-    if (this.#deps.metered === true) this.#keepalive.tunnelOpened(tunnel);
-    const event: LeafEvent = { type: 'tunnelEstablished', dial, tunnel: id, proxy, incarnation, via };
-    this.#observer.established(event, details);
-    tunnel.report(buildPoolReport(this.status()));
-    // The upgrade status may have changed since the hello was sent.
-    if (this.upgrades !== undefined) tunnel.reportUpgrade(this.upgrades.status);
-    const offer = this.#describeOffer();
-    if (offer.nodes !== advertised.nodes || !isDeepStrictEqual(offer.root, advertised.root)) tunnel.offer(offer);
-    this.runner.feed(event);
+  #dialled(tunnel: AgentTunnel | undefined): void {
     // The root proxy's certificate may have been revoked since the handshake.
-    this.#dropIfRevoked(tunnel);
+    if (tunnel !== undefined) this.#dropIfRevoked(tunnel);
+    this.#resolveIfDrained();
   }
 
   #hello(tunnelId: string, target: ProxyId | undefined, replaces: TunnelId | undefined, traceparent: string) {
@@ -463,6 +432,7 @@ export class DiscoveryAgent implements AgentHost {
       // The site's own network is not metered.
       buildHello: (id, target, replaces) => ({ ...this.#hello(id, target, replaces, ''), metered: undefined }),
       describeOffer: () => this.#describeOffer(),
+      onDialled: (opened) => this.#dialled(opened),
       onClosed: () => this.#resolveIfDrained(),
     });
     this.#deps.transport?.locator?.addSiteProxies(list.proxies.map(({ address }) => address));
@@ -546,6 +516,6 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   #resolveIfDrained(): void {
-    if (this.#left !== undefined && this.#listAllTunnels().length === 0 && this.#dials.size === 0) this.#left();
+    if (this.#left !== undefined && this.#dialer.isIdle && this.#site?.dialer.isIdle !== false) this.#left();
   }
 }

@@ -1,29 +1,27 @@
 import { AgentRunner, DialFence, GreedyDiscovery, defaultSiteConfig } from '@xylem/discovery';
 import type { AgentHost, LeafConfig, LeafEffect, LeafEvent, SiteList } from '@xylem/discovery';
-import { isTunnelId } from '@xylem/base';
 import { BoundedMap } from '@xylem/base/bounded-map';
-import type { DialId, ProxyId, TunnelId } from '@xylem/base';
+import type { ProxyId, TunnelId } from '@xylem/base';
 import type { TlsSource } from '@xylem/pki';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import { EVENT } from '@xylem/service';
 import type { Log } from '@xylem/service';
-import type { tunnel as wire } from '@xylem/wire';
-import { AgentTunnel } from '../tunnel/agent-tunnel.ts';
-import type { DiscoveryMessage, TunnelCloseInfo, TunnelOwner } from '../tunnel/agent-tunnel.ts';
-import { attach } from '../tunnel/attach.ts';
+import type { AgentTunnel, DiscoveryMessage, TunnelCloseInfo, TunnelOwner } from '../tunnel/agent-tunnel.ts';
 import type { AttachOptions } from '../tunnel/attach.ts';
-import type { DialHandlerDeps } from '../tunnel/dial-handler.ts';
 import { SpareLanePool } from '../tunnel/lanes.ts';
 import type { PolicyMessage } from '../trust/policy-receiver.ts';
+import { TunnelDialer } from './tunnel-dialer.ts';
+import type { DialEffect, DialPlan, TunnelDialerDeps } from './tunnel-dialer.ts';
 import { toLeafEvent } from './tunnel-events.ts';
 
-export interface SiteProxyTunnelsDeps extends Pick<AttachOptions, 'domain' | 'refusal'> {
+export interface SiteProxyTunnelsDeps
+  extends
+    Pick<AttachOptions, 'domain' | 'refusal'>,
+    Pick<TunnelDialerDeps, 'dialDeps' | 'describeOffer' | 'onDialled'> {
   readonly tls: TlsSource;
   readonly log: Log;
-  readonly dialDeps: DialHandlerDeps;
   readonly owner: Pick<TunnelOwner, 'policyReceived' | 'rejected'>;
   readonly buildHello: (tunnel: string, target: ProxyId, replaces: TunnelId | undefined) => AttachOptions['hello'];
-  readonly describeOffer: () => wire.Offer;
   readonly onClosed: () => void;
 }
 
@@ -36,17 +34,15 @@ const MAX_ADDRESSES = 256;
  */
 export class SiteProxyTunnels implements AgentHost, TunnelOwner {
   readonly runner: AgentRunner;
-  readonly tunnels = new Map<TunnelId, AgentTunnel>();
+  readonly dialer: TunnelDialer;
   readonly lanes: SpareLanePool;
   readonly #deps: SiteProxyTunnelsDeps;
-  readonly #dials = new Map<DialId, AbortController>();
   /** The address at which each site proxy was last reached. */
   readonly #reached = new Map<string, string>();
   /** The site proxies whose last dial has failed. Only the first failure is a warning. */
   readonly #failing = new Set<string>();
   /** By name and incarnation, with the list's revision, so that the order in which lists arrive does not matter. */
   readonly #addresses = new BoundedMap<string, { readonly address: string; readonly revision: bigint }>(MAX_ADDRESSES);
-  #isStopped = false;
 
   constructor({ leaf, agent }: LeafConfig, deps: SiteProxyTunnelsDeps) {
     const { domain, tls, refusal, log } = deps;
@@ -62,6 +58,14 @@ export class SiteProxyTunnels implements AgentHost, TunnelOwner {
       refusal,
       onFailed: (failure) => log.warn(EVENT.laneFailed, failure),
     });
+    this.dialer = new TunnelDialer({
+      ...deps,
+      idPrefix: 's',
+      runner: this.runner,
+      dialDeps: { ...deps.dialDeps, lanes: this.lanes },
+      owner: this,
+      plan: (id, effect) => this.#planDial(id, effect),
+    });
     this.runner.start();
   }
 
@@ -75,54 +79,34 @@ export class SiteProxyTunnels implements AgentHost, TunnelOwner {
     this.runner.feed({ type: 'listReceived', snapshot: list });
   }
 
-  /** Closes the tunnels at once, and leaves their connections open for the agent's next process. */
-  closeForHandover(): void {
-    this.#isStopped = true;
-    this.runner.stop();
-    for (const dial of this.#dials.values()) dial.abort();
-    for (const tunnel of this.tunnels.values()) tunnel.closeForHandover();
-  }
-
   perform(effect: LeafEffect): void {
-    if (effect.type === 'dial') void this.#dial(effect);
-    if (effect.type === 'cancelDial') this.#dials.get(effect.dial)?.abort();
-    if (effect.type === 'closeTunnel') this.tunnels.get(effect.tunnel)?.close(effect.reason, effect.deadline);
+    this.dialer.perform(effect);
   }
 
-  async #dial({ dial, target, replaces, deadline }: Extract<LeafEffect, { type: 'dial' }>): Promise<void> {
-    const { log, dialDeps, buildHello, describeOffer } = this.#deps;
-    const id = `s${dial}`;
-    if (target === undefined || !isTunnelId(id)) throw new Error('assertion failed: invalid dial of a site proxy');
+  #planDial(id: TunnelId, { target, replaces }: DialEffect): DialPlan {
+    const { domain, tls, refusal, log, buildHello } = this.#deps;
+    if (target === undefined) throw new Error('assertion failed: a dial of a site proxy has no target');
     const entry = this.runner.discovery.status().entries.find(({ proxy }) => proxy === target);
     const root = this.#addresses.get(`${target} ${entry?.incarnation}`)?.address ?? this.#reached.get(target) ?? '';
-    const abort = new AbortController();
-    this.#dials.set(dial, abort);
-    const hello = buildHello(id, target, replaces);
-    const limits = { timeoutMs: Math.max(1, deadline - performance.now()), signal: abort.signal };
-    const result = await attach({ ...this.#deps, ...limits, root, hello, proxy: undefined, denied: () => undefined });
-    this.#dials.delete(dial);
-    if (result.kind === 'failed') {
-      const { reason, detail, retryAfterMs } = result;
-      if (!abort.signal.aborted)
-        log[this.#failing.has(target) ? 'debug' : 'warn'](EVENT.siteProxyUnreachable, {
-          proxy: target,
-          address: root,
-          detail,
-        });
-      this.#failing.add(target);
-      return this.runner.feed({ type: 'dialFailed', dial, reason, retryAfterMs });
-    }
-    const { attached } = result;
-    if (this.#isStopped) return attached.channel.close();
-    const { proxy, incarnation } = attached;
-    this.#failing.delete(proxy);
-    this.#reached.set(proxy, root);
-    const tunnel = new AgentTunnel(id, attached, { ...dialDeps, lanes: this.lanes }, this);
-    this.tunnels.set(id, tunnel);
-    // The nodes may have changed since the hello was sent.
-    tunnel.offer(describeOffer());
-    log.info(EVENT.siteProxyConnected, { proxy, address: root });
-    this.runner.feed({ type: 'tunnelEstablished', dial, tunnel: id, proxy, incarnation, via: undefined });
+    return {
+      root,
+      proxy: undefined,
+      domain,
+      tls,
+      hello: buildHello(id, target, replaces),
+      refusal,
+      denied: () => undefined,
+      onFailed: (_event, { detail }, isCancelled) => {
+        const level = this.#failing.has(target) ? 'debug' : 'warn';
+        if (!isCancelled) log[level](EVENT.siteProxyUnreachable, { proxy: target, address: root, detail });
+        this.#failing.add(target);
+      },
+      onOpened: ({ proxy }) => {
+        this.#failing.delete(proxy);
+        this.#reached.set(proxy, root);
+        log.info(EVENT.siteProxyConnected, { proxy, address: root });
+      },
+    };
   }
 
   received(tunnel: AgentTunnel, message: DiscoveryMessage): void {
@@ -142,7 +126,7 @@ export class SiteProxyTunnels implements AgentHost, TunnelOwner {
 
   ended(tunnel: AgentTunnel, end: TunnelCloseInfo): void {
     const { graceful, reason } = end;
-    this.tunnels.delete(tunnel.id);
+    this.dialer.tunnels.delete(tunnel.id);
     this.#deps.log.info(EVENT.tunnelClosed, { tunnel: tunnel.id, proxy: tunnel.attached.proxy, graceful, reason });
     this.runner.feed({ type: 'tunnelClosed', tunnel: tunnel.id, ...end });
     this.#deps.onClosed();
