@@ -314,12 +314,14 @@ async function openAreas(context: Context, core: CoreServices): Promise<Omit<Reg
   });
   const listLogins = () => logins.loginStore.all();
   const own = { standings, logins, fleet, identities, appPins, grants, http2: new Http2SettingStore(shared) };
+  const updates = openUpdates(context, core, own, browserKeys);
+  const isRetired = (proxy: string): boolean => updates.roster.isRetired(proxy);
   return {
     ...shared,
     ...own,
-    ...openUpdates(context, core, own, browserKeys),
+    ...updates,
     pin: () => formatCaPin(keyring.rootPem),
-    rotation: new CaRotation({ ...shared, identities, describeAgent: describeKnownAgent, listLogins }),
+    rotation: new CaRotation({ ...shared, identities, describeAgent: describeKnownAgent, listLogins, isRetired }),
     listSshServers: () => listSshServers(mirror),
     joinTokens,
     sshSecrets: new SshSecrets(store),

@@ -143,6 +143,7 @@ function buildComponents(context: BuildContext): ProxyComponents {
     calls: services.calls,
     peerMethods: services.peerMethods,
     domain: context.config.domain,
+    isReplica: context.config.replicas?.isReplica === true,
   });
   return { ...core, ...services, ...listeners, registryUpdates, readiness: new ProxyReadiness(context, core) };
 }

@@ -1,6 +1,7 @@
 import { statSync } from 'node:fs';
 import { isName, isProxyName } from '@xylem/base';
 import { isWildcardHost, parseHostPort } from '@xylem/net';
+import { locateReplicaFiles } from '@xylem/proxy/replicas';
 import {
   DRILL_CONFLICT,
   address,
@@ -129,6 +130,24 @@ function isDirectory(path: string): boolean {
   }
 }
 
+const directory = z.string().refine(isDirectory, {
+  error: ({ input }) => `${JSON.stringify(input)} is not a directory; create it, or correct the path`,
+});
+
+const replicas = z
+  .strictObject({
+    dir: directory.describe(
+      'directory that every root proxy can read, where replicas keep their audit logs and recordings; searches include those of a replica that is not running',
+    ),
+    isReplica: z
+      .boolean()
+      .optional()
+      .describe(
+        "keep this root proxy's files in replicas.dir instead of audit.file and recordings.dir, so that it can stop for good at any time (default: false)",
+      ),
+  })
+  .describe('root proxies that are added and removed as the load changes');
+
 const common = commonKeys({ opsListen: '127.0.0.1:9101' });
 
 const keys = z.strictObject({
@@ -200,11 +219,7 @@ const keys = z.strictObject({
   web: web.prefault({}),
   downloads: z
     .strictObject({
-      dir: z
-        .string()
-        .refine(isDirectory, {
-          error: ({ input }) => `${JSON.stringify(input)} is not a directory; create it, or correct the path`,
-        })
+      dir: directory
         .optional()
         .describe('directory with release files such as xylem-1.2.0-win-x64.gz (default: /usr/share/xylem/downloads)'),
     })
@@ -230,6 +245,7 @@ const keys = z.strictObject({
     })
     .prefault({})
     .describe('storage for the session recordings that the policy requires'),
+  replicas: replicas.optional(),
   drill: drillKey(),
   memoryLimitMb: memoryLimitKey(),
   limits: z
@@ -307,7 +323,18 @@ export function readConfig(input: ConfigInput): ConfigResult<ProxyConfig> {
   if (outcome.kind !== 'loaded') return outcome;
   const { config } = outcome;
   const fallback = { directory: config.identity.dir, service: 'root-proxy', id: config.id };
-  return { ...outcome, config: resolveAuditFile(config, fallback) };
+  return { ...outcome, config: resolveReplicaFiles(resolveAuditFile(config, fallback)) };
+}
+
+function resolveReplicaFiles(config: ProxyConfig): ProxyConfig {
+  const { id, audit, recordings } = config;
+  if (config.replicas?.isReplica !== true) return config;
+  const { auditFile, recordingsDir } = locateReplicaFiles(config.replicas.dir, id);
+  return {
+    ...config,
+    audit: { ...audit, file: audit.file && auditFile, isDefault: true },
+    recordings: { ...recordings, dir: recordingsDir },
+  };
 }
 
 /** Returns the addresses of the registries. A site proxy reaches them through the deployment's public port. */

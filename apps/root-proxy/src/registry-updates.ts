@@ -34,6 +34,7 @@ const EXPIRY_CHECK_MS = 1_000;
 
 export interface RegistryUpdateHandlerDeps {
   readonly proxy: string;
+  readonly isReplica: boolean;
   readonly link: RegistryChannel;
   readonly acceptor: MtlsAcceptor;
   readonly published: PublishedPorts;
@@ -79,7 +80,7 @@ export class RegistryUpdateHandler implements SessionHost {
   }
 
   openSession(number: number, registry: string, hello: RegistryHello): ProxySession {
-    const { domain, tls, link, recorder, transport } = this.#deps;
+    const { domain, tls, link, recorder, transport, isReplica } = this.#deps;
     // Root proxies relay connections for the enrolment name from their public port to a registry.
     const serverName = `${link.isSiteProxy ? 'enrol' : 'registry'}.${domain}`;
     link.session = new RegistrySession({
@@ -88,6 +89,7 @@ export class RegistryUpdateHandler implements SessionHost {
       serverName,
       tls,
       recorder,
+      isReplica,
     });
     void this.#read(link.session, number, hello);
     return link.session;

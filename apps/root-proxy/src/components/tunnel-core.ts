@@ -83,15 +83,8 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
     registryMonitor.listFailed().map((address) => ({ labels: { address }, value: 1 })),
   );
   const everyProxy = new EveryProxy({ peers, runner, link, callRegistry: (...call) => roster.callRegistry(...call) });
-  const roster: ClusterRoster = new ClusterRoster({
-    proxy,
-    domain,
-    tls,
-    addresses,
-    hasBucket: context.storage !== undefined,
-    link,
-    peers: everyProxy,
-  });
+  const files = { hasBucket: context.storage !== undefined, replicasDir: config.replicas?.dir };
+  const roster: ClusterRoster = new ClusterRoster({ proxy, domain, tls, addresses, ...files, link, peers: everyProxy });
   return {
     runner,
     link,

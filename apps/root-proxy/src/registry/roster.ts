@@ -5,6 +5,8 @@ import type { Explanation } from '@xylem/base';
 import { GrpcChannel } from '@xylem/grpc';
 import { systemResolver } from '@xylem/net/resolve';
 import type { TlsSource } from '@xylem/pki';
+import { listReplicas } from '@xylem/proxy/replicas';
+import type { ReplicaFiles } from '@xylem/proxy/replicas';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { RegistryChannel } from './registry-channel.ts';
@@ -16,6 +18,7 @@ export interface ClusterRosterDeps {
   /** The configured addresses of the registries. */
   readonly addresses: readonly string[];
   readonly hasBucket: boolean;
+  readonly replicasDir: string | undefined;
   readonly link: Pick<RegistryChannel, 'unary'>;
   readonly peers: { names(): readonly string[] };
 }
@@ -23,9 +26,11 @@ export interface ClusterRosterDeps {
 export interface Absent {
   /** The registries other than that of this root proxy's session. */
   readonly registries: readonly wire.KnownRegistry[];
+  /** The replicas whose files this root proxy can read, and that do not answer for themselves. */
+  readonly replicas: readonly ReplicaFiles[];
   /** Why the peers may not hold every open connection, one sentence for each cause. */
   readonly connectionGaps: readonly string[];
-  /** Why the peers and the bucket may not hold every audit event and recording. */
+  /** Why the peers, `replicas` and the bucket may not hold every audit event and recording. */
   readonly fileGaps: readonly string[];
   /** The fields of those `fileGaps` whose remedy has an action. */
   readonly explanations?: ReadonlyMap<string, Explanation>;
@@ -53,22 +58,24 @@ export class ClusterRoster {
    * @param sinceMs The start of the period of interest. A root proxy that had been retired by then is not missing.
    */
   async listAbsent(sinceMs: number, deadlineMs: number = LIST_MS): Promise<Absent> {
-    const { proxy, link, peers, hasBucket } = this.#deps;
+    const { proxy, link, peers, hasBucket, replicasDir } = this.#deps;
+    const readable = await listReplicas(replicasDir);
+    const isAbsent = (name: string): boolean => name !== proxy && !peers.names().includes(name);
+    const listAbsentReplicas = (): readonly ReplicaFiles[] => readable.filter(({ name }) => isAbsent(name));
+    const isMissing = (name: string): boolean => isAbsent(name) && !readable.some((each) => each.name === name);
     try {
       const { otherRegistries, runningProxies, stoppedProxies, siteProxies } = await link.unary(
         RegistryService.listServices,
         { sinceMs },
         deadlineMs,
       );
-      const present = [proxy, ...peers.names()];
-      const isAbsent = (name: string): boolean => !present.includes(name);
       // A root proxy that is cut off keeps its connections. One that stopped in order has uploaded its files, unless it
       // is a site proxy.
       const lost = runningProxies
         .filter(isAbsent)
         .map((name) => `root proxy ${name} has no connection to a registry (see: xylem doctor)`);
       const stopped = stoppedProxies
-        .filter((name) => isAbsent(name) && (!hasBucket || siteProxies.includes(name)))
+        .filter((name) => isMissing(name) && (!hasBucket || siteProxies.includes(name)))
         .map((name): [string, Explanation] => {
           const cause = `root proxy ${name} is stopped`;
           const remedy = suggest('revoke-certificate', `proxy/${name}`, 'if that is for good, copy its files, and');
@@ -77,13 +84,14 @@ export class ClusterRoster {
       const explanations = new Map(stopped);
       return {
         registries: otherRegistries,
+        replicas: listAbsentReplicas(),
         connectionGaps: lost,
         fileGaps: [...lost, ...explanations.keys()],
         explanations,
       };
     } catch {
       const gaps = ['no registry responded with the list of services'];
-      return { registries: [], connectionGaps: gaps, fileGaps: gaps };
+      return { registries: [], replicas: listAbsentReplicas(), connectionGaps: gaps, fileGaps: gaps };
     }
   }
 

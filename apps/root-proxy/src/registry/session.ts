@@ -37,6 +37,7 @@ interface RegistrySessionOptions {
   readonly serverName: string;
   readonly tls: TlsSource & { trustChanged(generation: number): void };
   readonly recorder: ProxyRecorder;
+  readonly isReplica: boolean;
 }
 
 /** A session with one registry replica, on a dedicated connection. */
@@ -46,6 +47,7 @@ export class RegistrySession implements ProxySession {
   readonly #reached: string[] = [];
   readonly #channel: GrpcChannel;
   readonly #recorder: ProxyRecorder;
+  readonly #isReplica: boolean;
   readonly #tls: RegistrySessionOptions['tls'];
   #stream: MessageStream<wire.SessionRequest, wire.SessionResponse> | undefined;
   readonly #claims: NonNullable<wire.SessionRequest['kind']>[] = [];
@@ -55,9 +57,10 @@ export class RegistrySession implements ProxySession {
   #check: Promise<boolean> | undefined;
   #abortedWith: string | undefined;
 
-  constructor({ addresses, transport, serverName, tls, recorder }: RegistrySessionOptions) {
+  constructor({ addresses, transport, serverName, tls, recorder, isReplica }: RegistrySessionOptions) {
     this.#addresses = addresses;
     this.#recorder = recorder;
+    this.#isReplica = isReplica;
     this.#tls = tls;
     this.#channel = new GrpcChannel({
       address: addresses,
@@ -189,7 +192,8 @@ export class RegistrySession implements ProxySession {
     );
     this.#stream = stream;
     const offers = { capabilities: { names: [...CAPABILITIES] }, answersApiCalls: true, confirmsChanges: true };
-    stream.send({ kind: { $case: 'hello', value: { ...hello, ...offers, readsGroupUpdates: true } } });
+    const value = { ...hello, ...offers, readsGroupUpdates: true, isReplica: this.#isReplica };
+    stream.send({ kind: { $case: 'hello', value } });
     const groups = new GroupUpdateAssembler();
     for await (const message of stream) {
       this.#heardAt = now();

@@ -14,6 +14,7 @@ function openSearch(stoppedByMs, sinceMs) {
     roster: {
       listAbsent: async (fromMs) => ({
         registries: [{ id: 'r2', stoppedByMs }],
+        replicas: [],
         fileGaps: fromMs <= 500 ? ['p2'] : [],
       }),
       openRegistries: () => ({ find: ({ id }) => (dials.push(id), Promise.reject(new Error('gone'))), close() {} }),

@@ -58,7 +58,12 @@ export class ClusterAuditSearch {
       throw new StatusError(status.INVALID_ARGUMENT, errorMessage(error));
     }
     const { peers, bucket, roster } = this.#deps;
-    const { registries, fileGaps, explanations: known } = await roster.listAbsent(Number(searchRequest.afterMs));
+    const {
+      registries,
+      replicas,
+      fileGaps,
+      explanations: known,
+    } = await roster.listAbsent(Number(searchRequest.afterMs));
     const sources = this.#listOwnSources(searchRequest);
     const connections = roster.openRegistries();
     /** For the gap of each registry that has stopped, the time before which its events lie. */
@@ -81,6 +86,10 @@ export class ClusterAuditSearch {
       if (peer !== undefined)
         sources.push(toSource(name, () => peer.unary(PeerService.searchAudit, searchRequest, PEER_MS)));
     }
+    for (const { name, auditFile } of replicas)
+      sources.push(
+        toSource(`replica ${name}`, () => searchAudit(name, auditFile, searchRequest, bucket !== undefined)),
+      );
     // The bucket has no index of late events, so finding them would download everything since the period.
     if (bucket !== undefined && searchRequest.occurredAfterMs === undefined)
       sources.push(toSource('the bucket', () => searchAuditBucket(bucket, searchRequest)));

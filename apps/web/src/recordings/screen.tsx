@@ -165,7 +165,7 @@ interface RowProps {
 
 function Row({ recording, lines, filters }: RowProps) {
   const { id, user, startedAtMs, durationMs, bytes, state, isEncrypted, files } = recording;
-  const places = new Set(files.map(({ proxy, isArchived }) => (isArchived ? `bucket (from ${proxy})` : proxy)));
+  const places = new Set(files.map(({ proxy, isArchived }) => (isArchived ? `archive (from ${proxy})` : proxy)));
   return (
     <>
       <tr>

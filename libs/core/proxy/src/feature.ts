@@ -38,7 +38,7 @@ export interface FeatureHost {
   /** The current registry. */
   readonly link: UnaryClient;
   readonly peers: { names(): readonly string[]; get(proxy: string): UnaryClient | undefined };
-  /** `fileGaps` describes each root proxy that is neither a peer nor has left its files in the bucket. */
+  /** `fileGaps` describes each root proxy that is neither a peer nor has left its files to the others. */
   readonly roster: { listAbsent(sinceMs: number): Promise<{ readonly fileGaps: readonly string[] }> };
   readonly sessions: { enter(token: string): Promise<AuthenticatedUser | TokenAuthFailure> };
   readonly signIn: {

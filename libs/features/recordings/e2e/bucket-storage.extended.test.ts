@@ -132,7 +132,7 @@ describe('a bucket in SeaweedFS', () => {
       await openScreen(page, 'Activity', 'Recordings');
       await page.getByLabel('Search names and output').fill(output.toUpperCase());
       await page.getByRole('link', { name: output }).waitFor();
-      await page.getByRole('cell', { name: 'bucket (from p1)' }).waitFor();
+      await page.getByRole('cell', { name: 'archive (from p1)' }).waitFor();
       await assertAccessible(page, 'recordings in the bucket');
       await page.getByRole('link', { name: `SSH to vault.berlin as ${ME}` }).click();
       await page.locator('.xterm-rows').getByText(output).waitFor();

@@ -14,7 +14,7 @@ export interface RecordingFile {
   readonly partOf?: string | undefined;
   /** The root proxy that wrote the file. */
   readonly proxy: string;
-  /** True if the file is read from the bucket rather than from a root proxy's disk. */
+  /** True if the file is read from the bucket or from a stopped replica's files, and not from a running root proxy. */
   readonly isArchived: boolean;
   readonly user: string;
   /** The account on the node, or the container of a kubectl session. */

@@ -22,7 +22,7 @@ const WITHOUT_CASE = {
   'it is neither a credential nor a grant': [
     ...['access-history/v1', 'apply/count', 'confirmation-request', 'confirmations', 'fleet/token-creations'],
     ...['intermediates', 'login-times', 'notifications/announced', 'page-certificate', 'pruned-before', 'registries'],
-    ...['openid-client-owners', 'resource-owners', 'ssh-keys-replaced', 'stamps', 'unlogged'],
+    ...['openid-client-owners', 'replicas', 'resource-owners', 'ssh-keys-replaced', 'stamps', 'unlogged'],
   ],
 };
 

@@ -35,6 +35,8 @@ export interface CaRotationDeps {
   readonly listLogins: () => Promise<readonly CertificateHolder[]>;
   /** Tells how long an agent has been offline. */
   readonly describeAgent: (mirror: RegistryStore['mirror'], agent: IdentityRecord) => { readonly absentMs: bigint };
+  /** Whether the root proxy of this name is a replica that has shut down. */
+  readonly isRetired: (proxy: string) => boolean;
   /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
 }
@@ -223,7 +225,7 @@ export class CaRotation {
   }
 
   async #findBehind(trust: TrustRecord, direction: Direction, after: Roots): Promise<LeftBehind> {
-    const { listLogins, now } = this.#deps;
+    const { listLogins, isRetired, now } = this.#deps;
     const records = await this.#listServices();
     const holders = [...records, ...(await listLogins())];
     const { members, ...users } = findRotationBlockers(trust, holders, direction, now());
@@ -231,7 +233,9 @@ export class CaRotation {
     const predict = this.#predict(after);
     // A root proxy with an expired certificate is not serving, and most were scaled away. One that returns can follow.
     const isDispensable = (record: IdentityRecord): boolean =>
-      record.identity.startsWith('proxy/') && record.notAfterMs < now() && predict(record) === 'follows';
+      record.identity.startsWith('proxy/') &&
+      (record.notAfterMs < now() || isRetired(record.identity.slice('proxy/'.length))) &&
+      predict(record) === 'follows';
     const behind = records.filter((record) => names.has(record.identity) && !isDispensable(record));
     return { ...users, services: this.#describeServices(behind, after) };
   }

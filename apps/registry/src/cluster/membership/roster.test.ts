@@ -15,7 +15,7 @@ const PROXY = {
 
 for (const [
   name,
-  { beatMs, hasHeartbeat = true, isStoreDown, proxy, storage, kind = 'etcd' },
+  { beatMs, hasHeartbeat = true, isStoreDown, proxy, isReplica, storage, kind = 'etcd' },
   warning,
   stoppedByMs,
 ] of [
@@ -35,6 +35,7 @@ for (const [
   ['a silent registry while the store fails', { beatMs: 1_000, isStoreDown: true }, /^$/],
   ['a stopped root proxy', { beatMs: 20_000, proxy: PROXY }, /^root proxy p2 is stopped, so .* rm proxy\/p2$/],
   ['a stopped root proxy with a bucket', { beatMs: 20_000, proxy: PROXY, storage: {} }, /^$/],
+  ['a stopped replica', { beatMs: 20_000, proxy: PROXY, isReplica: true }, /^$/],
   ['a revoked root proxy', { beatMs: 20_000, proxy: { ...PROXY, revoked: { atMs: 1, reason: '', by: '' } } }, /^$/],
 ])
   test(name, async (t) => {
@@ -51,7 +52,7 @@ for (const [
         storage,
       },
       store: {
-        mirror: { get: () => '', under },
+        mirror: { get: (key) => (key.endsWith('/replicas/p2') && !isReplica ? undefined : ''), under },
         commit: () => (isStoreDown && Date.now() > 0 ? Promise.reject(new Error('down')) : Promise.resolve(true)),
         list: async () => [{ record: { id: 'r2', atMs: beatMs } }],
       },

@@ -18,7 +18,7 @@ import type { RegistrySettings } from '../../config.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { commitAudited, planDeletion, retryOnConflict } from '../../store/transaction.ts';
 import type { ChangeConfirmations } from '../updates/confirmations.ts';
-import { HEARTBEATS_PREFIX, REGISTRIES_PREFIX } from '../../store/records/roster-record.ts';
+import { HEARTBEATS_PREFIX, REGISTRIES_PREFIX, REPLICAS_PREFIX } from '../../store/records/roster-record.ts';
 import type { IdentityRecord } from '@xylem/pki';
 
 export interface ServiceRosterDeps {
@@ -103,10 +103,26 @@ export class ServiceRoster {
       .catch(() => false);
   }
 
+  /** Remembers whether a root proxy that has registered is a replica. If the write fails, its next session repeats it. */
+  registered(proxy: string, isReplica: boolean): void {
+    const [{ store }, key] = [this.#deps, REPLICAS_PREFIX + proxy];
+    if (isReplica === (store.mirror.get(key) !== undefined)) return;
+    const put = { compares: [], steps: [{ type: 'put', key, value: '{}', lease: 0n }] } as const;
+    void store.commit(isReplica ? put : planDeletion(key)).catch(() => undefined);
+  }
+
+  /** Whether a root proxy is a replica that has shut down. Nothing waits for it, and it may never return. */
+  isRetired(proxy: string): boolean {
+    const { store, replica, confirmations } = this.#deps;
+    if (store.mirror.get(REPLICAS_PREFIX + proxy) === undefined) return false;
+    return !replica.listRunning().includes(proxy) && !confirmations.listLost().includes(proxy);
+  }
+
   /** A root proxy that stops in order has uploaded its files to the bucket, unless it is a site proxy. */
   #findStoppedProxies(): void {
     const { stoppedProxies, siteProxies } = this.list({ sinceMs: 0 });
-    const hasFiles = (name: string): boolean => this.#deps.settings.storage === undefined || siteProxies.includes(name);
+    const hasFiles = (name: string): boolean =>
+      siteProxies.includes(name) || (this.#deps.settings.storage === undefined && !this.isRetired(name));
     this.#stopped = new Map(
       stoppedProxies.filter(hasFiles).map((name) => [name, this.#stopped.get(name) ?? Date.now()]),
     );

@@ -23,6 +23,7 @@ type Services = Pick<
   | 'observer'
   | 'replica'
   | 'rollbacks'
+  | 'roster'
   | 'siteProxies'
   | 'telemetry'
 >;
@@ -56,8 +57,9 @@ async function serveSession(stream: SessionStream, identity: SessionIdentity, se
       if (message.kind?.$case === 'acquire') port.recording(message.kind.value);
       if (message.kind?.$case === 'hello' && !hasHello) {
         hasHello = true;
-        const { checkpoint, readsGroupUpdates } = message.kind.value;
+        const { checkpoint, readsGroupUpdates, isReplica } = message.kind.value;
         port.readsGroupUpdates = readsGroupUpdates === true;
+        port.isReplica = isReplica === true;
         if (checkpoint !== undefined && identity.kind === 'proxy') await services.rollbacks.checkRootProxy(checkpoint);
       }
       replica.received(session, request);
@@ -73,6 +75,7 @@ async function serveSession(stream: SessionStream, identity: SessionIdentity, se
  */
 class StreamPort implements SessionTransport {
   readsGroupUpdates = false;
+  isReplica = false;
   readonly #identity: SessionIdentity;
   readonly #stream: SessionStream;
   readonly #deps: Services;
@@ -132,7 +135,7 @@ class StreamPort implements SessionTransport {
   }
 
   #subscribe(): () => void {
-    const { broadcaster, confirmations } = this.#deps;
+    const { broadcaster, confirmations, roster } = this.#deps;
     const send = (message: registry.SessionResponse): void => void this.#stream.send(message);
     const unsubscribe = broadcaster.subscribe(send, this.readsGroupUpdates);
     if (this.#identity.kind !== 'proxy') return unsubscribe;
@@ -140,6 +143,7 @@ class StreamPort implements SessionTransport {
     const issuedAtMs = (this.#stream.peer.notBeforeMs ?? Infinity) + BACKDATE_MS;
     this.#confirming = { proxy: this.#identity.proxy, issuedAtMs, ask };
     confirmations.attach(this.#confirming);
+    roster.registered(this.#identity.proxy, this.isReplica);
     const detach = this.#offerCalls(this.#identity, send);
     return () => {
       unsubscribe();

@@ -10,6 +10,9 @@ export const REGISTRIES_PREFIX = `${AUTHORITY_PREFIX}registries/`;
  */
 export const HEARTBEATS_PREFIX = '/xylem/heartbeats/';
 
+/** One record for each root proxy that last registered as a replica, by its name. */
+export const REPLICAS_PREFIX = `${AUTHORITY_PREFIX}replicas/`;
+
 export function listRegistryIds(records: readonly { readonly key: string }[]): string[] {
   return records.flatMap(({ key }) => (key.startsWith(REGISTRIES_PREFIX) ? key.slice(REGISTRIES_PREFIX.length) : []));
 }

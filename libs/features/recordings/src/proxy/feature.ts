@@ -16,6 +16,7 @@ export { RecordingIntake };
 /** The keys of the root proxy's configuration that concern recordings. */
 interface RecordingsConfig {
   readonly identity: { readonly dir: string };
+  readonly replicas?: { readonly dir: string } | undefined;
   readonly recordings: { readonly dir?: string | undefined; readonly maxBytes?: number | undefined };
 }
 
@@ -38,6 +39,7 @@ export function startRecordings(host: FeatureHost, config: RecordingsConfig): Re
     ...host,
     recordings: store,
     bucket: storage?.bucket,
+    replicasDir: config.replicas?.dir,
     ownTrust: () => tls.current().ca,
     onOpened: ({ user, source, via }, { id, user: of, address }) => {
       const details = { source, of, address, ...(via && { via }) };

@@ -4,7 +4,7 @@ import type { MatchingLine, RecordingFile } from '../view.ts';
 /** Metadata of a recording file on the responding root proxy's own disk. */
 export type RecordingMetadata = Omit<RecordingFile, 'proxy' | 'isArchived'>;
 
-/** The recordings that all root proxies have uploaded to the bucket. The list is empty if no bucket is configured. */
+/** The recordings that root proxies have uploaded to the bucket, and those of the replicas that are not running. */
 export interface ArchiveListing {
   readonly recordings: readonly (RecordingMetadata & { readonly proxy: string })[];
   /** The reason why the list is incomplete, or an empty string if it is complete. */

@@ -8,7 +8,7 @@ import type { RecordingSearchResult } from '../messages.ts';
 import type { recording as wire } from '@xylem/wire/recording';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { now } from '@xylem/proxy/clock';
-import type { RecordingArchive } from '../storage/archive.ts';
+import type { Archive } from '../storage/archive.ts';
 import type { RecordingManifest } from '../storage/bucket-layout.ts';
 import { selectFiles } from './filter.ts';
 import type { FilePage } from './filter.ts';
@@ -28,8 +28,8 @@ export interface RecordingViewer extends RecordingOwner {
 export interface LocalRecordingFilesDeps {
   readonly proxy: string;
   readonly recordings: RecordingStore;
-  /** The recordings of all root proxies in the bucket, if one is configured. */
-  readonly archive: RecordingArchive | undefined;
+  /** The recordings in the bucket and those of stopped replicas, if either is configured. */
+  readonly archive: Archive | undefined;
   readonly searches: SearchQueue;
   readonly authorizer: Pick<DialAuthorizer, 'mayAudit'>;
   /** Called when a user opens a recording. */
@@ -126,7 +126,7 @@ export class LocalRecordingFiles {
   describeBucketFailure(detail: string, { user }: RecordingOwner): string {
     return this.#deps.authorizer.mayAudit(user)
       ? detail
-      : 'some recordings could not be read from the bucket; ask an administrator';
+      : 'some recordings could not be read from the archive; ask an administrator';
   }
 
   async #onDisk(viewer: RecordingViewer, id?: string): Promise<readonly RecordingFile[]> {

@@ -5,6 +5,7 @@ import type { DeploymentTrust } from '../../index.ts';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { RecordingArchive } from '../storage/archive.ts';
+import { ReplicaArchive } from '../storage/replica-archive.ts';
 import { ClusterRecordings } from './cluster.ts';
 import type { ClusterRecordingsDeps } from './cluster.ts';
 import { LocalRecordingFiles } from './local-files.ts';
@@ -16,6 +17,7 @@ export interface PlaybackDeps
   extends Omit<LocalRecordingFilesDeps, 'archive' | 'searches'>, Pick<ClusterRecordingsDeps, 'peers' | 'roster'> {
   readonly domain: string;
   readonly bucket: Bucket | undefined;
+  readonly replicasDir?: string | undefined;
   readonly link: FeatureHost['link'];
   /** Returns the root CAs that this root proxy trusts now, as PEM. */
   readonly ownTrust: () => string;
@@ -33,8 +35,11 @@ export interface Playback extends LocalRecordingFilesDeps {
 const REGISTRY_MS = 5_000;
 
 export function openPlayback(deps: PlaybackDeps): Playback {
-  const { domain, bucket, link, ownTrust } = deps;
-  const files = { ...deps, archive: bucket && new RecordingArchive(bucket), searches: new SearchQueue() };
+  const { proxy, peers, domain, replicasDir: directory, link, ownTrust } = deps;
+  const bucket = deps.bucket && new RecordingArchive(deps.bucket);
+  const listRunning = (): readonly string[] => [proxy, ...peers.names()];
+  const archive = directory === undefined ? bucket : new ReplicaArchive({ directory, listRunning, bucket });
+  const files = { ...deps, archive, searches: new SearchQueue() };
   const local = new LocalRecordingFiles(files);
   return {
     ...files,

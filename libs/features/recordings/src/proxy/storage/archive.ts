@@ -21,12 +21,15 @@ import { BLOCK_BYTES, decompressBlock } from './search-index.ts';
 import type { SearchableRecordings } from './search.ts';
 import type { TextQuery } from '../../index.ts';
 
-/** The newest recordings in the bucket. */
+/** The newest recordings in an archive. */
 export interface ArchiveCatalog {
   readonly recordings: readonly RecordingManifest[];
   /** The reasons why the list is incomplete. Empty if no recording is missing. */
   readonly problems: readonly string[];
 }
+
+/** The recordings that every root proxy can read. */
+export type Archive = SearchableRecordings & Pick<RecordingArchive, 'catalog' | 'find' | 'findFiles' | 'open'>;
 
 const MAX_LISTED = 20_000;
 const MAX_PARTS = 1_000;

@@ -4,12 +4,22 @@ import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { withDeadline } from '@xylem/net';
 import { makeDirectoryAsync, syncDirectoryAsync } from '@xylem/platform';
-import { createRecordingId, RECORDING_ID, timeOfId } from '../../index.ts';
+import { createRecordingId, RECORDING_ID } from '../../index.ts';
 import type { TerminalSize, TextQuery } from '../../index.ts';
 import type { RecordingMetadata } from '../messages.ts';
 import { MIN_RECORDINGS, RecordingCapacity } from './capacity.ts';
 import type { Amount, CapacityOptions, Limits } from './capacity.ts';
 import { onDisk, probeDisk } from './disk.ts';
+import {
+  describeLostFile,
+  EXTENSION,
+  INDEX_DIRECTORY,
+  listRecordingIds,
+  recordingPath,
+  SIDE_FILES,
+  sidePath,
+  summariesPath,
+} from './disk-layout.ts';
 import { isOwnedBy } from './ownership.ts';
 import type { RecordingOwner } from './ownership.ts';
 import { PartFile } from './part-file.ts';
@@ -100,12 +110,6 @@ const CHECKED_FIRST = 512;
 const SCAN_ALLOWANCE = 0.01;
 /** A large store deletes one in this many recordings at a time. */
 const LARGE_STORE_BATCH = 1_000;
-const LOST_FILE = { user: '', login: '', address: '', durationMs: 0, bytes: 0, isRunning: false, isLost: true };
-const EXTENSION = '.cast';
-/** The subdirectory with each recording's search index and upload marker. Both can be deleted without loss. */
-const INDEX_DIRECTORY = 'index';
-const SUMMARIES_FILE = join(INDEX_DIRECTORY, 'summaries.jsonl');
-const SIDE_FILES = ['index', 'uploaded'] as const;
 const MS_PER_SECOND = 1_000;
 
 /**
@@ -260,7 +264,7 @@ export class RecordingStore implements SearchableRecordings {
       })
       .toReversed();
     const lost = owner === undefined ? [...this.#lost].filter(isWanted).toSorted() : [];
-    return [...listed, ...lost.map((id) => ({ ...LOST_FILE, id, startedAtMs: timeOfId(id) || 0 }))];
+    return [...listed, ...lost.map(describeLostFile)];
   }
 
   async *candidates(id: string, query: TextQuery, signal: AbortSignal): AsyncGenerator<Buffer> {
@@ -325,7 +329,7 @@ export class RecordingStore implements SearchableRecordings {
   }
 
   pathOf(id: string): string {
-    return join(this.#options.directory, id + EXTENSION);
+    return recordingPath(this.#options.directory, id);
   }
 
   /** Completes the files of shells that are being recorded. */
@@ -372,7 +376,7 @@ export class RecordingStore implements SearchableRecordings {
   }
 
   #sidePath(id: string, kind: (typeof SIDE_FILES)[number]): string {
-    return join(this.#options.directory, INDEX_DIRECTORY, `${id}.${kind}`);
+    return sidePath(this.#options.directory, id, kind);
   }
 
   async #removeSideFiles(id: string): Promise<void> {
@@ -394,13 +398,9 @@ export class RecordingStore implements SearchableRecordings {
     const [names, sideNames, cached] = await Promise.all([
       readdir(directory),
       readdir(join(directory, INDEX_DIRECTORY)).catch(() => []),
-      loadSummaries(join(directory, SUMMARIES_FILE)),
+      loadSummaries(summariesPath(directory)),
     ]);
-    const ids = names
-      .filter((name) => name.endsWith(EXTENSION))
-      .map((name) => name.slice(0, -EXTENSION.length))
-      .filter((id) => RECORDING_ID.test(id))
-      .toSorted();
+    const ids = listRecordingIds(names);
     const kept = new Map<string, StoredRecording>();
     for (const id of ids) {
       const summary = cached.get(id);
@@ -500,7 +500,7 @@ export class RecordingStore implements SearchableRecordings {
         ? { ...summary, uploadedTo: uploadsTo }
         : (summary ?? []),
     );
-    return (this.#saving = this.#saving.then(() => saveSummaries(join(directory, SUMMARIES_FILE), summaries)));
+    return (this.#saving = this.#saving.then(() => saveSummaries(summariesPath(directory), summaries)));
   }
 
   async #reserve(kept: Map<string, StoredRecording>, id: string, bytes: number): Promise<void> {

@@ -67,6 +67,11 @@ export class SearchIndex {
   async *candidates(query: TextQuery, extent: RecordingExtent, signal: AbortSignal): AsyncGenerator<Buffer> {
     // If the index cannot be written, for example on a full disk, the rest is read from the recording.
     await this.update(extent, () => signal.aborted).catch(() => undefined);
+    yield* this.read(query, extent, signal);
+  }
+
+  /** Like `candidates`, but leaves the index file as it is. */
+  async *read(query: TextQuery, extent: RecordingExtent, signal: AbortSignal): AsyncGenerator<Buffer> {
     const blocks = [...(await this.#load())];
     const file = blocks.length === 0 ? undefined : await open(this.#path).catch(() => undefined);
     try {

@@ -202,7 +202,11 @@ export interface ProxyHello {
     | boolean
     | undefined;
   /** The root proxy reads `SessionResponse.groups`. */
-  readsGroupUpdates?: boolean | undefined;
+  readsGroupUpdates?:
+    | boolean
+    | undefined;
+  /** The other root proxies can read this one's audit log and recordings, so nothing is missing when it has stopped. */
+  isReplica?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1770,6 +1774,7 @@ function createBaseProxyHello(): ProxyHello {
     isSiteProxy: undefined,
     readsSiteLists: undefined,
     readsGroupUpdates: undefined,
+    isReplica: undefined,
     _unknownFields: {},
   };
 }
@@ -1835,6 +1840,9 @@ export const ProxyHello: MessageFns<ProxyHello> = {
     }
     if (message.readsGroupUpdates !== undefined) {
       writer.uint32(168).bool(message.readsGroupUpdates);
+    }
+    if (message.isReplica !== undefined) {
+      writer.uint32(176).bool(message.isReplica);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2004,6 +2012,14 @@ export const ProxyHello: MessageFns<ProxyHello> = {
             message.readsGroupUpdates = reader.bool();
             continue;
           }
+          case 22: {
+            if (tag !== 176) {
+              break;
+            }
+
+            message.isReplica = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2053,6 +2069,7 @@ export const ProxyHello: MessageFns<ProxyHello> = {
     message.isSiteProxy = object.isSiteProxy ?? undefined;
     message.readsSiteLists = object.readsSiteLists ?? undefined;
     message.readsGroupUpdates = object.readsGroupUpdates ?? undefined;
+    message.isReplica = object.isReplica ?? undefined;
     return message;
   },
 };
