@@ -36,8 +36,6 @@ const ALLOWANCE_MS = {
   registry: 0,
   /** "When a member freezes" in reference/connectivity.md: the liveness timeout or the lease, and a new tunnel. */
   proxy: 13_000,
-  /** The same section, if a sticky load balancer's root proxy relays the tunnels of an agent without connections. */
-  idleRelay: 33_000,
   /** L13, and "an agent's lane" in internals/decisions/deadlines.md. */
   agent: 1_400,
   /** "Clock skew" in troubleshooting.md names no time beyond its limits, so this is the longest failover. */
@@ -47,10 +45,7 @@ const ALLOWANCE_MS = {
   operator: 0,
 } as const;
 
-export function findAllowanceMs({ recipe }: Deployment, faults: readonly Fault[]): number {
-  const has = (wanted: Fault['tier']): boolean => faults.some(({ tier }) => tier === wanted);
-  // The spare agent has no connections.
-  if (recipe.balance === 'source' && has('proxy') && has('agent')) return ALLOWANCE_MS.idleRelay;
+export function findAllowanceMs(faults: readonly Fault[]): number {
   return Math.max(...faults.map(({ tier, allowanceMs }) => allowanceMs ?? ALLOWANCE_MS[tier]));
 }
 

@@ -68,7 +68,7 @@ async function runRound(deployment: Deployment, faults: readonly Fault[]): Promi
   await eventually('the transfers have started', () => transfers.every(({ hasStarted }) => hasStarted));
   const load = new Load();
   const change = async (changed: readonly Fault[], isActive: boolean): Promise<void> => {
-    if (changed.length > 0) load.forgive(findAllowanceMs(deployment, changed));
+    if (changed.length > 0) load.forgive(findAllowanceMs(changed));
     const set = async (fault: Fault): Promise<unknown> => fault.set(isActive, (ms) => load.forgive(ms));
     for (const fault of changed) await check(fault.name, set(fault));
   };

@@ -7,6 +7,8 @@ import { findObstacle, runProgram } from '../lifecycle-model/isolation.ts';
 const MAIN = `${import.meta.dirname}/main.ts`;
 const RUNS = [
   ['--sticky', '--script', 'restore, roll back; vanish r3, vanish p2'],
+  // The spare agent is idle, and p2 relays all its tunnels.
+  ['--sticky', '--script', 'vanish a1, vanish p2'],
   ['--seed', '1'],
   ['--seed', '2', '--sticky'],
   ['--seed', '3'],

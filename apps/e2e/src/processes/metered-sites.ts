@@ -22,7 +22,7 @@ function startShippedHaproxy(proxies: readonly ProxyInstance[]): string {
       `    server ${id} ${addresses.public} port ${addresses.ops.split(':')[1]} source ${BALANCER_SOURCE_IP}\n`,
   );
   const file = join(rig.directory, 'haproxy.cfg');
-  writeFileSync(file, shipped.replaceAll(/^ +server .*\n/gm, '') + servers.join(''));
+  writeFileSync(file, shipped.replaceAll(/(?:^ +server.*\n)+/gm, servers.join('')));
   rig.run('haproxy', '/usr/sbin/haproxy', ['-db', '-f', file]);
   return '127.0.0.1:7200';
 }

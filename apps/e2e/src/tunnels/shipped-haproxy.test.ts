@@ -14,12 +14,9 @@ import { programPath } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
 import { parse } from 'yaml';
 import { SHARED_ROOT_CLUSTER } from '@xylem/e2e-kit/shared/root-cluster';
+import { SHIPPED_HAPROXY } from './shipped-haproxy.ts';
 
 const read = (path: string): string => readFileSync(join(REPOSITORY, path), 'utf8');
-const SHIPPED = {
-  'deploy/haproxy.cfg': read('deploy/haproxy.cfg'),
-  'the manual': /haproxy\.cfg <<END\n([^]*?)^END$/m.exec(read('docs/operate/high-availability.md'))?.[1] ?? '',
-};
 /** Idle timeouts run this many times faster, so that the pause below stands for two minutes. */
 const SPEED_UP = 30;
 const PAUSE_MS = 4_000;
@@ -51,11 +48,11 @@ after(async () => {
 async function startShipped(config: string): Promise<number> {
   const address = await rig.freeAddress();
   const local = config
-    .replaceAll(/^ +(bind :2\d{4}|server p[2-9]|user|group).*\n/gm, '')
+    .replaceAll(/^ +(bind :2\d{4}|server p[2-9]|server-template|user|group).*\n/gm, '')
     .replace(/maxconn \d+/, (shipped) => (config.includes('no strict-limits') ? shipped : 'maxconn 100'))
     .replace('bind :7200', `bind ${address}`)
     .replace('port 9101', `port ${proxy.addresses.ops.split(':')[1]}`)
-    .replace(/server p1 .*/, `server p1 127.0.0.1:${publishedPort} source ${BALANCER_SOURCE_IP}`)
+    .replaceAll(/server p1 .*/g, `server p1 127.0.0.1:${publishedPort} source ${BALANCER_SOURCE_IP}`)
     .replaceAll(
       /(timeout (?:client|server|tunnel)\S*) (\d+)([smh])/g,
       (_, name: string, count: string, unit: string) =>
@@ -75,7 +72,7 @@ async function startShipped(config: string): Promise<number> {
   return port;
 }
 
-for (const [name, config] of Object.entries(SHIPPED)) {
+for (const [name, config] of Object.entries(SHIPPED_HAPROXY)) {
   test(`with ${name}, an upload that pauses after the node has half-closed arrives whole`, async (t) => {
     const port = await startShipped(config);
     const accepted = once(node, 'connection') as Promise<[Socket]>;
@@ -103,5 +100,5 @@ test('no container needs a file limit that a Docker engine may be unable to gran
     Object.keys(services).filter((name) => services[name].ulimits?.nofile !== undefined),
     [],
   );
-  assert.match(SHIPPED['deploy/haproxy.cfg'], /^ +no strict-limits$/m);
+  assert.match(SHIPPED_HAPROXY['deploy/haproxy.cfg'], /^ +no strict-limits$/m);
 });
