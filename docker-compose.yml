@@ -4,6 +4,7 @@
 #   docker-compose up --build -d
 #   docker-compose run --rm user welcome
 #
+# `--scale root-proxy=10` adds ten root proxies.
 # The `ha` profile adds two etcd members and a second registry. The `metrics` profile adds Prometheus and Grafana.
 # The localhost/* images are built here.
 
@@ -48,6 +49,16 @@ x-root-proxy: &root-proxy
   depends_on:
     enrolment: { condition: service_healthy }
   stop_grace_period: 45s
+
+x-root-proxy-environment: &root-proxy-environment
+  <<: *environment
+  XYLEM_OPS_LISTEN: 0.0.0.0:9101
+  XYLEM_REPLICAS_DIR: /var/lib/xylem-replicas
+
+x-root-proxy-volumes:
+  - &root-proxy-config ./deploy/root-proxy.yaml:/etc/xylem/config.yaml:ro
+  # The replicas' audit logs and recordings, which the other root proxies search after a replica has stopped.
+  - &replica-files replica-files:/var/lib/xylem-replicas:ro
 
 x-leaf-agent: &leaf-agent
   <<: *service
@@ -103,6 +114,7 @@ services:
       - token-p1:/tokens/p1
       - token-p2:/tokens/p2
       - token-p3:/tokens/p3
+      - token-replicas:/tokens/replicas
       - token-berlin-a:/tokens/berlin-a
       - token-berlin-b:/tokens/berlin-b
       - token-tokyo-a:/tokens/tokyo-a
@@ -169,16 +181,28 @@ services:
 
   p1:
     <<: *root-proxy
-    environment: { <<: *environment, XYLEM_ID: p1, XYLEM_PEER_ADVERTISE: 'p1:7201', XYLEM_OPS_LISTEN: '0.0.0.0:9101' }
-    volumes: ['p1:/var/lib/xylem', 'token-p1:/run/xylem', './deploy/root-proxy.yaml:/etc/xylem/config.yaml:ro']
+    environment: { <<: *root-proxy-environment, XYLEM_ID: p1, XYLEM_PEER_ADVERTISE: 'p1:7201' }
+    volumes: ['p1:/var/lib/xylem', 'token-p1:/run/xylem', *root-proxy-config, *replica-files]
   p2:
     <<: *root-proxy
-    environment: { <<: *environment, XYLEM_ID: p2, XYLEM_PEER_ADVERTISE: 'p2:7201', XYLEM_OPS_LISTEN: '0.0.0.0:9101' }
-    volumes: ['p2:/var/lib/xylem', 'token-p2:/run/xylem', './deploy/root-proxy.yaml:/etc/xylem/config.yaml:ro']
+    environment: { <<: *root-proxy-environment, XYLEM_ID: p2, XYLEM_PEER_ADVERTISE: 'p2:7201' }
+    volumes: ['p2:/var/lib/xylem', 'token-p2:/run/xylem', *root-proxy-config, *replica-files]
   p3:
     <<: *root-proxy
-    environment: { <<: *environment, XYLEM_ID: p3, XYLEM_PEER_ADVERTISE: 'p3:7201', XYLEM_OPS_LISTEN: '0.0.0.0:9101' }
-    volumes: ['p3:/var/lib/xylem', 'token-p3:/run/xylem', './deploy/root-proxy.yaml:/etc/xylem/config.yaml:ro']
+    environment: { <<: *root-proxy-environment, XYLEM_ID: p3, XYLEM_PEER_ADVERTISE: 'p3:7201' }
+    volumes: ['p3:/var/lib/xylem', 'token-p3:/run/xylem', *root-proxy-config, *replica-files]
+  # Further root proxies, of which none runs by default. deploy/replica.sh names each after its container.
+  root-proxy:
+    <<: *root-proxy
+    image: localhost/xylem-replica
+    build: { context: ., dockerfile: deploy/Dockerfile, target: replica, args: *bases }
+    scale: 0
+    environment: { <<: *root-proxy-environment, XYLEM_REPLICAS_IS_REPLICA: 'true' }
+    volumes:
+      - replica-identities:/var/lib/xylem
+      - token-replicas:/run/xylem
+      - replica-files:/var/lib/xylem-replicas
+      - *root-proxy-config
 
   balancer:
     <<: *limits
@@ -317,12 +341,15 @@ volumes:
   p1: {}
   p2: {}
   p3: {}
+  replica-identities: {}
+  replica-files: {}
   berlin-a: {}
   berlin-b: {}
   tokyo-a: {}
   token-p1: {}
   token-p2: {}
   token-p3: {}
+  token-replicas: {}
   token-berlin-a: {}
   token-berlin-b: {}
   token-tokyo-a: {}

@@ -53,11 +53,20 @@ COPY --from=build /usr/bin/xylem /usr/bin/xylem
 
 # Issues the join tokens for docker-compose.yml. It runs as the services' user, to share the admin key and token files.
 FROM debian-xylem AS enrolment
-RUN for name in registry-2 p1 p2 p3 berlin-a berlin-b tokyo-a; do mkdir -p "/tokens/$name"; done \
+RUN for name in p1 p2 p3 replicas berlin-a berlin-b tokyo-a; do mkdir -p "/tokens/$name"; done \
  && mkdir /user && chown -R 10001:10001 /tokens /user && chmod -R 700 /tokens /user
 COPY deploy/enrolment.sh /
 USER 10001:10001
 ENTRYPOINT ["sh", "/enrolment.sh"]
+
+# A root proxy that takes its name from its container.
+FROM debian-xylem AS replica
+RUN apt-get update && apt-get install -y --no-install-recommends libjemalloc2 && rm -rf /var/lib/apt/lists/* \
+ && install -d -o 10001 -g 10001 -m 700 /var/lib/xylem /var/lib/xylem-replicas /run/xylem
+COPY deploy/replica.sh /
+ENV LD_PRELOAD=libjemalloc.so.2 MALLOC_CONF=background_thread:true,narenas:1
+USER 10001:10001
+ENTRYPOINT ["sh", "/replica.sh"]
 
 # The demo's client machine.
 FROM debian-xylem AS user

@@ -10,17 +10,17 @@ trap '' PIPE
 
 # Retries until the registry responds, while the service waits on the pipe. A closed pipe is not an error.
 token() {
-  until token=$(xylem tokens add "$@" 2>"/tmp/$service.reason"); do
+  # One command runs at a time, because ten at once would exceed the container's memory.
+  until token=$(flock /tmp/tokens.lock xylem tokens add "$@" 2>"/tmp/$service.reason"); do
     echo "no token for $service yet: $(cat "/tmp/$service.reason")" >&2
     sleep 1
   done
   printf '%s\n' "$token" 2>/dev/null || true
 }
 
-# Usage: hand_out <service> <flags for xylem tokens add>...
+# Usage: hand_out <service> <pipe> <flags for xylem tokens add>...
 hand_out() {
-  service=$1 && shift
-  pipe=/tokens/$service/token
+  service=$1 pipe=$2 && shift 2
   [ -p "$pipe" ] || { rm -f "$pipe" && mkfifo -m 600 "$pipe"; }
   while :; do
     token "$@" --name "$service" >"$pipe"
@@ -30,9 +30,24 @@ hand_out() {
   done
 }
 
-for proxy in p1 p2 p3; do hand_out "$proxy" --role proxy & done
-for agent in berlin-a berlin-b; do hand_out "$agent" --leaf berlin & done
-hand_out tokyo-a --leaf tokyo &
+# Each replica creates its own pipe; see replica.sh.
+serve_replicas() {
+  served=' '
+  while sleep 0.5; do
+    for pipe in /tokens/replicas/root-proxy-*; do
+      name=${pipe##*/}
+      case $served in *" $name "*) continue ;; esac
+      [ -p "$pipe" ] || continue
+      served="$served$name "
+      hand_out "$name" "$pipe" --role proxy &
+    done
+  done
+}
+
+for proxy in p1 p2 p3; do hand_out "$proxy" "/tokens/$proxy/token" --role proxy & done
+for agent in berlin-a berlin-b; do hand_out "$agent" "/tokens/$agent/token" --leaf berlin & done
+hand_out tokyo-a /tokens/tokyo-a/token --leaf tokyo &
+serve_replicas &
 
 # The CA pin that `users add` prints is written last, so its presence means that the password is valid.
 if [ ! -e /user/pin ]; then

@@ -2,7 +2,7 @@
  * Tests docker-compose.yml with the commands in docs/operate/docker.md. It builds and starts the deployment on base
  * images made from Debian packages, with a name server that never answers. It connects to nodes that the root cluster
  * cannot reach directly, checks the trace of such a connection, tries what `welcome` prints, replaces every service
- * under load, and tears everything down. It then tests the files for self-hosting; `--self-hosting` tests only those,
+ * and adds and removes root proxies under load, and tears everything down. It then tests the files for self-hosting; `--self-hosting` tests only those,
  * with an image made from this machine's libraries.
  *
  * Requires root on Debian, and packages that `--install` installs. It starts a temporary Docker engine with its own
@@ -16,6 +16,7 @@ import { installPackages, requirePackages } from '@xylem/testkit/apt';
 import { findDownload } from '@xylem/testkit/downloads';
 import { eventually } from '@xylem/testkit/eventually';
 import { temporaryExecutable } from './shipping/executable.ts';
+import { checkScaling } from './testing/compose-scaling.ts';
 import { checkSelfHosting } from './testing/compose-self-hosting.ts';
 import { checkWelcome } from './testing/compose-welcome.ts';
 import { findNeeds } from './testing/needs.ts';
@@ -243,15 +244,15 @@ interface Matrix {
   readonly leaves: readonly unknown[];
 }
 
-function allClaimed(): true | undefined {
+function allClaimed(count = 3): true | undefined {
   const { status, stdout } = asUser(['xylem', 'status', '--json']);
   if (status !== 0) return undefined;
   const { complete, proxies, leaves } = JSON.parse(stdout) as Matrix;
-  return complete && proxies.length === 3 && leaves.length === 2 ? true : undefined;
+  return complete && proxies.length === count && leaves.length === 2 ? true : undefined;
 }
 
 function removeDeployment(): void {
-  run('docker-compose', ['down', '-v', '--remove-orphans', '-t', '5'], 180_000);
+  run('docker-compose', ['--profile', 'metrics', 'down', '-v', '--remove-orphans', '-t', '5'], 180_000);
 }
 
 async function checkDeployment(): Promise<void> {
@@ -264,6 +265,7 @@ async function checkDeployment(): Promise<void> {
   runInEngineNetwork('iptables', ['--insert', ...SILENT_DNS_RULE]);
   try {
     await useDeployment();
+    await useReplicas();
   } finally {
     runInEngineNetwork('iptables', ['--delete', ...SILENT_DNS_RULE]);
   }
@@ -297,6 +299,30 @@ async function useDeployment(): Promise<void> {
   await expectPausedAvoided();
   await expectUpgradeWithoutGap();
   await expectRestartsWork();
+}
+
+/** Uses the current Compose. The other checks use Debian's, which is of version 1. */
+async function useReplicas(): Promise<void> {
+  removeDeployment();
+  const path = ENV['PATH'];
+  ENV['PATH'] = `${await findDownload('conda:docker-compose')}:${path ?? ''}`;
+  try {
+    const awaitClaims = (count: number): Promise<unknown> =>
+      eventually(`${count} claimed root proxies`, () => allClaimed(count), { timeoutMs: READY_LIMIT_MS });
+    compose(['up', '-d'], 180_000);
+    compose(['up', '-d', 'prometheus'], 180_000);
+    await awaitClaims(3);
+    await checkScaling({
+      commands: readDocumentedCommands('docker.md', '### Add root proxies').join('').trim().split('\n'),
+      shell: (line) => runOrThrow('sh', ['-ec', line], UPGRADE_LIMIT_MS),
+      awaitClaims,
+      startLoad,
+      curl: (args) => runInEngineNetwork('curl', args),
+      log,
+    });
+  } finally {
+    ENV['PATH'] = path;
+  }
 }
 
 function expectOperatorCommands(): void {
@@ -381,14 +407,27 @@ const LOAD = `
   done
   echo "$dials new connections, $failed failed; 4 open sessions, $lost lost, $agents closed when their leaf agent stopped"`;
 
-async function expectUpgradeWithoutGap(): Promise<void> {
-  const [upgrade = ''] = readDocumentedCommands('upgrade.md', '## Docker and Kubernetes');
+/** Starts `LOAD`. The result stops it and returns its summary, or throws if a connection has failed. */
+async function startLoad(): Promise<() => string> {
   const load = compose(['run', '-d', '-T', 'user', 'bash', '-c', LOAD]).trim();
   await eventually(
     'the load generator is running',
     () => run('docker', ['exec', load, 'test', '-e', '/tmp/warm']).status === 0,
     { timeoutMs: READY_LIMIT_MS },
   );
+  return () => {
+    runOrThrow('docker', ['exec', load, 'touch', '/tmp/stop']);
+    runOrThrow('docker', ['wait', load]);
+    const lines = runOrThrow('docker', ['logs', load]).trim();
+    runOrThrow('docker', ['rm', load]);
+    if (!lines.includes(', 0 failed; 4 open sessions, 0 lost,')) throw new Error(`connections have failed:\n${lines}`);
+    return lines.split('\n').at(-1) ?? '';
+  };
+}
+
+async function expectUpgradeWithoutGap(): Promise<void> {
+  const [upgrade = ''] = readDocumentedCommands('upgrade.md', '## Docker and Kubernetes');
+  const stopLoad = await startLoad();
   const next = join(HOME, 'next');
   mkdirSync(next, { recursive: true });
   writeFileSync(join(next, 'Dockerfile'), `FROM localhost/xylem\nLABEL upgraded=${String(Date.now())}\n`);
@@ -398,14 +437,7 @@ async function expectUpgradeWithoutGap(): Promise<void> {
     upgrade.replace('docker-compose build', `docker build -q -t localhost/xylem ${next}`),
     UPGRADE_LIMIT_MS,
   );
-  const took = seconds(started);
-  runOrThrow('docker', ['exec', load, 'touch', '/tmp/stop']);
-  runOrThrow('docker', ['wait', load]);
-  const lines = runOrThrow('docker', ['logs', load]).trim();
-  runOrThrow('docker', ['rm', load]);
-  log(`all services replaced in ${took} s: ${lines.split('\n').at(-1) ?? ''}`);
-  if (!lines.includes(', 0 failed; 4 open sessions, 0 lost,'))
-    throw new Error(`connections failed during the upgrade:\n${lines}`);
+  log(`all services replaced in ${seconds(started)} s: ${stopLoad()}`);
 }
 
 /** Checks that identities survive container replacement and that lost ones are re-enrolled automatically. */

@@ -34,6 +34,9 @@ Watch the same members and claims in etcd:
 Replace the root proxies one at a time. The shell stays open, and Mesh in the web UI shows the agents claim each new one:
   for p in p1 p2 p3; do $compose up -d --no-deps --force-recreate \$p && $compose exec -T \$p xylem ready; done
 
+Add ten root proxies, and remove them again with root-proxy=0. Every agent claims each of them:
+  $compose up -d --scale root-proxy=10
+
 See the traces in Jaeger:
   http://localhost:16686
 END
