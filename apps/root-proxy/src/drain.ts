@@ -80,8 +80,11 @@ export async function drainAndStop(
   const quiet = Promise.all([alone, answered]).then(() =>
     activity.quiet(isLast ? CLOSED_MS : REQUESTS_MS, stopped.signal),
   );
-  const delivered = Promise.race([dials.idle(), quiet]).then(() => waitForSocketDelivery(leftMs()));
-  await withDeadline(Promise.all([left, delivered, relayed]), leftMs());
+  // A client or a peer that was already connected can start a dial for as long as the agents are leaving.
+  const delivered = Promise.all([left, relayed])
+    .then(() => Promise.race([dials.idle(), quiet]))
+    .then(() => waitForSocketDelivery(leftMs()));
+  await withDeadline(delivered, leftMs());
   stopped.abort();
   const cut = dials.openConnections;
   dials.abortAll('drain-deadline', 'the root proxy is shutting down and has stopped waiting for open connections');

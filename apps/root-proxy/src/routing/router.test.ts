@@ -144,6 +144,18 @@ test('reports tunnel-lost for a dial that was already sent, and never resends it
   assertFree();
 });
 
+test('the router is not idle between the two attempts of a dial', async () => {
+  const { dials, lanes } = start({ agents: 1 });
+  const reauthorized = Promise.withResolvers();
+  const { answer } = dials.dial({ ...ORDER, userRequest: {}, reauthorize: () => reauthorized.promise });
+  const idle = dials.idle().then(() => 'idle');
+  (await asked(lanes, 1)).close();
+  assert.equal(await Promise.race([idle, delay(0, 'busy')]), 'busy');
+  reauthorized.resolve({});
+  (await asked(lanes, 2)).answer('refused');
+  await Promise.all([answer, idle]);
+});
+
 test('a dial that waited for a lane carries the registration that is current when it is sent', async () => {
   const { deps, dial, lanes } = start({ agents: 1 });
   const { take } = deps.lanePool;

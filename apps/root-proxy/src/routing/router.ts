@@ -101,6 +101,8 @@ export class DialRouter implements ConnectionOwner {
   readonly #pooled = new Map<OpenConnection, () => void>();
   /** Byte totals of closed connections. */
   readonly #ended = { upBytes: 0, downBytes: 0 };
+  /** The dials that may get a second attempt. Between their attempts, they are not in `#pending`. */
+  #repeatable = 0;
   #whenIdle: (() => void)[] = [];
   /** Set on shutdown, so that connections that open later are aborted too. */
   #aborted: AbortCause | undefined;
@@ -252,7 +254,14 @@ export class DialRouter implements ConnectionOwner {
       isAbandoned = true;
       current.abandon();
     };
-    return { answer: answer(), abandon };
+    const settled = (): void => {
+      this.#repeatable -= 1;
+      this.#notifyIfIdle();
+    };
+    this.#repeatable += 1;
+    const handle = { answer: answer(), abandon };
+    handle.answer.then(settled, settled);
+    return handle;
   }
 
   #startAttempt(original: RouterDialRequest): DialHandle {
@@ -486,7 +495,7 @@ export class DialRouter implements ConnectionOwner {
   }
 
   #notifyIfIdle(): void {
-    if (this.#open.size > 0 || this.#pending.size > 0) return;
+    if (this.#open.size > 0 || this.#pending.size > 0 || this.#repeatable > 0) return;
     for (const resolve of this.#whenIdle.splice(0)) resolve();
   }
 
