@@ -185,6 +185,8 @@ export class RegistryUpdateHandler implements SessionHost {
       published.update(authorizer.served.published);
       recorder.policyChanged(update.policyVersion, authorizer.cutsOpenConnections ? dials.closeDenied() : 0);
       dials.sealed.retireDenied();
+      // A user's role decides whether a watch has the claims.
+      this.#deps.link.viewChanged();
     }
     tls.trustChanged(Number(update.trustGeneration));
     this.#deps.security.firstUpdate.resolve();

@@ -76,12 +76,12 @@ export class RegistryChannel {
     return this.#runner.link.view();
   }
 
-  /** Increases when the view changes, and when the session that keeps it current starts or ends. */
+  /** Increases when the view or the policy changes, and when the session that keeps them current starts or ends. */
   get viewVersion(): number {
     return this.#viewVersion;
   }
 
-  /** Resolves once `viewVersion` is above this one. Rejects when `signal` aborts. */
+  /** Resolves once `viewVersion` differs from `version`. Rejects when `signal` aborts. */
   async waitForViewChange(version: number, signal: AbortSignal): Promise<void> {
     if (this.#viewVersion === version) await once(this.#viewChanges, 'change', { signal });
   }

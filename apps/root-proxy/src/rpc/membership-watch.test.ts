@@ -47,14 +47,11 @@ test('a watch follows members and claims, within the role and the login of its u
   await Promise.all([user.shows('p1 p2'), auditor.shows('p1 p2 berlin/a1@p1 berlin/a1@p2')]);
   assert.deepEqual(user.seen, ['p1', 'p1 p2'], 'a user learns of no claim');
 
-  const { policyVersion } = p1.status();
   await admin.setPolicy(OPEN_POLICY);
-  await eventually('bob is no auditor', () => p1.status().policyVersion !== policyVersion);
-  await world.agent('tokyo', 'a1');
   await auditor.shows('p1 p2');
 
   await admin.revoke('user/bob');
-  assert.equal((await auditor.stream.closed).kind, 'failed');
+  assert.partialDeepStrictEqual(await auditor.stream.closed, { code: status.UNAUTHENTICATED });
 
   const others = await Promise.all(Array.from({ length: 7 }, () => watch('alice')));
   await Promise.all(others.map(({ shows }) => shows('p1 p2')));

@@ -9,6 +9,8 @@ import { StatusError } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
 import { DOMAIN } from '@xylem/harness';
 import { EnrolmentError, PASSKEYS_PATH, approvePasskey, renewIdentity } from '@xylem/api';
+import { AccessService } from '@xylem/wire/access';
+import type { access } from '@xylem/wire/access';
 import { AdminService, UserService, admin } from '@xylem/wire/admin';
 import * as z from 'zod';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
@@ -84,6 +86,14 @@ const CHECKERS: Checkers = {
     callRegistry(deployment, login, (channel) =>
       channel.unary(AdminService.listUsers, admin.ListUsersRequest.fromPartial({}), WAIT_MS),
     ),
+  watchClaims: ({ people, root }, { login }) =>
+    withChannel({ directory: people.session(login).directory, address: root, serverName: DOMAIN }, async (channel) => {
+      await channel.connect();
+      const stream = channel.stream(AccessService.watchMembership);
+      stream.send({});
+      const { value } = await stream[Symbol.asyncIterator]().next();
+      return (value as access.WatchMembershipResponse | undefined)?.claims.length ? ALLOWED : refused('no claim');
+    }).catch((error: unknown) => refused(errorMessage(error))),
   /** Goes straight to the registry, so that the root proxy's own check of the token does not hide a missing one. */
   async changePasskeys({ people, root, registry }, { login }) {
     const { token, startedAtMs } = people.session(login);

@@ -64,6 +64,7 @@ const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Ki
     return all(isLoginValid(state, login), user && (user.id === owner || mayAudit(state, user)));
   },
   report: (state, { login }) => login === undefined || CHECKS.audit(state, { login }),
+  watchClaims: (state, check) => CHECKS.audit(state, check),
   hostReport: (state, { by }) =>
     (!state.withdrawn.has('web') && (by === 'name' || Object.keys(labelsOf(state, 'web')).length > 0)) || undefined,
   sessions: ({ sessions }) => sessions.length > 0 || undefined,
@@ -94,11 +95,11 @@ export function expectCheck(state: State, check: Check): Expectation {
 }
 
 function judgeCheck<Kind extends keyof Checks>(state: State, check: Check<Kind>): Verdict {
-  const isAtRootProxy = check.check === 'downloadLink' || check.check === 'recording';
+  const isAtRootProxy = ['downloadLink', 'recording', 'watchClaims'].includes(check.check);
   const login = 'login' in check ? state.logins.get(check.login ?? '') : undefined;
   if (isAtRootProxy && login?.isOrphaned) return undefined;
   // The CLI of a distrusted login may not trust the registry, and then gets no answer.
-  const usesCertificate = check.check === 'administer' || check.check === 'audit' || check.check === 'report';
+  const usesCertificate = ['administer', 'audit', 'report', 'watchClaims'].includes(check.check);
   if (usesCertificate && (login?.issuedIn === 'distrusted' || login?.issuedIn === 'retired')) return undefined;
   return CHECKS[check.check](state, check);
 }

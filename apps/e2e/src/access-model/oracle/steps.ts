@@ -227,6 +227,8 @@ export interface Checks {
   appCookie: OfLogin;
   approvePasskey: OfLogin & { readonly via: 'grpc' | 'signed-request' };
   audit: OfLogin;
+  /** Starts a watch of the membership. It counts as allowed if it has the claims. */
+  watchClaims: OfLogin;
   changePasskeys: OfLogin;
   downloadLink: OfLogin;
   invitation: OfUser;

@@ -336,6 +336,8 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
 const CHECKS: { readonly [Kind in keyof Checks]: Proposer<Checks[Kind]> } = {
   administer: [1, ofLogin],
   audit: [1, ofLogin],
+  // After a restart, an auditor too sees no claim until the registry has recorded one, so only an opening checks this.
+  watchClaims: [0, ofLogin],
   approvePasskey: [1, (source) => ({ ...ofLogin(source), via: source.random.chance(0.5) ? 'grpc' : 'signed-request' })],
   // Only an opening can make sure that the cookie is obtained in time.
   appCookie: [0, ofLogin],
