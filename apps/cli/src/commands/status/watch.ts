@@ -14,6 +14,8 @@ const MIN_PAUSE_MS = 250;
 const PAUSE_MS_PER_CHARACTER = 0.01;
 const RETRY_MS = 1_000;
 const TRANSIENT: readonly number[] = [STATUS.unavailable, STATUS.temporary];
+/** The parts of the heading that vary with the root proxy that happens to answer. */
+const ANSWERER = /^status from [^:]*|, membership revision \d+/g;
 const CLEAR = '\u001b[H\u001b[J';
 
 /**
@@ -36,13 +38,23 @@ export async function watchStatus(
         if (shown === undefined || !(error instanceof CommandError) || !TRANSIENT.includes(error.status)) throw error;
         return `${error.message}\n`;
       });
-      if (text !== shown) terminal.out(terminal.rows === undefined ? `${text}\n` : `${CLEAR}${text}`);
-      shown = text;
+      const state = text.replaceAll(ANSWERER, '');
+      if (state !== shown)
+        terminal.out(terminal.rows === undefined ? `${text}\n` : CLEAR + fitRows(text, terminal.rows));
+      shown = state;
       await Promise.all([next, sleep(Math.max(MIN_PAUSE_MS, PAUSE_MS_PER_CHARACTER * text.length))]);
     }
   } finally {
     stopped.abort();
   }
+}
+
+/** Keeps the heading on the screen, and leaves a row for the cursor. */
+function fitRows(text: string, rows: number): string {
+  const lines = text.trimEnd().split('\n');
+  if (lines.length < rows) return text;
+  const kept = lines.slice(0, Math.max(1, rows - 2));
+  return `${kept.join('\n')}\n${lines.length - kept.length} more lines; run xylem status to see all\n`;
 }
 
 /** Follows the stream through one root proxy after another. Requests for the status report any failure. */
