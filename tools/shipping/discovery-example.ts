@@ -1,11 +1,12 @@
 /**
  * Greedy discovery over plain TCP. An agent knows only a load balancer's address, and claims every server behind it,
- * including one that starts later. A real service must also authenticate its peers, and ping them.
+ * as servers start and stop. A real service must also authenticate its peers, and ping them.
  */
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
-import type { AddressInfo, Socket } from 'node:net';
+import type { AddressInfo, Server, Socket } from 'node:net';
 import { createInterface } from 'node:readline';
+import { pipeline } from 'node:stream';
 import { deserialize, serialize } from 'node:v8';
 
 import { defaultLeafConfig, defaultRootConfig, Driver, GreedyDiscovery, RootDiscovery } from '@xylem/discovery/library';
@@ -39,17 +40,23 @@ function receive(socket: Socket, onEvent: (event: object) => void): void {
   lines.on('line', (line) => onEvent(deserialize(Buffer.from(line, 'base64')) as object));
 }
 
-async function listen(accept: (socket: Socket) => void): Promise<number> {
+async function listen(accept: (socket: Socket) => void): Promise<[Server, port: number]> {
   const server = createServer(accept).listen(0, '127.0.0.1');
   await once(server, 'listening');
-  return (server.address() as AddressInfo).port;
+  return [server, (server.address() as AddressInfo).port];
 }
 
 /** The membership. Xylem keeps it in etcd; any source with an increasing revision will do. */
 const servers = new Map<string, ProxyRecord & { port: number; driver: Driver<RootEvent, RootEffect> }>();
 let revision = 0n;
 
-async function startServer(id: ProxyId): Promise<void> {
+function announceMembers(): void {
+  const proxies = Array.from(servers.values(), ({ port: _port, driver: _driver, ...record }) => record);
+  for (const each of servers.values()) each.driver.feed({ type: 'membershipChanged', snapshot: { revision, proxies } });
+}
+
+/** Resolves with a function that kills the server. */
+async function startServer(id: ProxyId): Promise<() => void> {
   const sockets = new Map<TunnelId, Socket>();
   const incarnation = (revision += 1n) as Incarnation;
   const driver = new Driver(new RootDiscovery(defaultRootConfig(id), random, clock.now()), clock, (effect) => {
@@ -60,29 +67,33 @@ async function startServer(id: ProxyId): Promise<void> {
     else if (effect.type === 'reportHeld') send(socket, { type: 'claimHeld', holder: effect.holder });
     else if (effect.type === 'closeTunnel') socket.destroy();
   });
-  const port = await listen((socket) => {
+  const [server, port] = await listen((socket) => {
     const tunnel = crypto.randomUUID() as TunnelId;
-    sockets.set(tunnel, socket);
     send(socket, { type: 'tunnelEstablished', proxy: id, incarnation });
-    receive(socket, (event) => driver.feed({ ...event, tunnel } as RootEvent));
-    socket.on('close', () => {
-      sockets.delete(tunnel);
-      driver.feed({ type: 'tunnelClosed', tunnel });
+    receive(socket, (event) => {
+      sockets.set(tunnel, socket);
+      driver.feed({ ...event, tunnel } as RootEvent);
     });
+    // A connection that has sent nothing, such as a health check, is no tunnel.
+    socket.on('close', () => sockets.delete(tunnel) && driver.feed({ type: 'tunnelClosed', tunnel }));
   });
   servers.set(id, { id, incarnation, state: 'ready', port, driver });
-  const proxies = Array.from(servers.values(), ({ port: _port, driver: _driver, ...record }) => record);
-  for (const each of servers.values()) each.driver.feed({ type: 'membershipChanged', snapshot: { revision, proxies } });
+  announceMembers();
+  return () => {
+    server.close();
+    for (const socket of sockets.values()) socket.destroy();
+  };
 }
 
 /** A connection starts with the name of the server that it wants, padded to this length. TLS has its server name for that. */
 const NAME_BYTES = 8;
-const balancerPort = await listen((client) => {
+const [, balancerPort] = await listen((client) => {
+  client.on('error', () => client.destroy());
   client.once('readable', () => {
     const wanted = String(client.read(NAME_BYTES)).trim();
     const [server] = wanted === '' ? servers.values() : [servers.get(wanted)];
     if (server === undefined) client.destroy();
-    else client.pipe(connect(server.port, '127.0.0.1')).pipe(client);
+    else pipeline(client, connect(server.port, '127.0.0.1'), client, () => client.destroy());
   });
 });
 
@@ -111,15 +122,27 @@ const agent: Driver<LeafEvent, LeafEffect> = new Driver(discovery, clock, (effec
   });
 });
 
+async function waitUntil(isDone: (status: ReturnType<typeof discovery.status>) => boolean): Promise<void> {
+  while (!isDone(discovery.status())) await new Promise((resolve) => setTimeout(resolve, 10));
+}
+
 async function reportWhenComplete(): Promise<void> {
-  while (discovery.status().claimed < servers.size) await new Promise((resolve) => setTimeout(resolve, 10));
-  const { entries, dialsTotal } = discovery.status();
-  console.log(`claimed ${entries.map(({ proxy }) => proxy).join(', ')} with ${dialsTotal} dials`);
+  const listKnown = () => discovery.status().entries.flatMap(({ proxy, state }) => (state === 'gone' ? [] : proxy));
+  await waitUntil(({ claimed }) => claimed === servers.size && listKnown().length === claimed);
+  console.log(`claimed ${listKnown().join(', ')} with ${discovery.status().dialsTotal} dials`);
 }
 
 for (const id of ['p1', 'p2', 'p3']) await startServer(id as ProxyId);
 agent.start();
 await reportWhenComplete();
-await startServer('p4' as ProxyId);
+const kill = await startServer('p4' as ProxyId);
+await reportWhenComplete();
+
+// The agent keeps dialling a dead server until it leaves the membership, as it does when its lease expires.
+kill();
+await waitUntil(({ dialsTotal }) => dialsTotal > 5);
+servers.delete('p4');
+revision += 1n;
+announceMembers();
 await reportWhenComplete();
 process.exit();

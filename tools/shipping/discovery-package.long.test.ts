@@ -21,7 +21,10 @@ test('the library installs in an empty folder, has types, and runs its example',
 
   copyFileSync(join(installed, 'example.ts'), join(directory, 'example.mts'));
   const output = run([process.execPath, 'example.mts'], 'nodejs', directory);
-  assert.equal(output, 'claimed p1, p2, p3 with 3 dials\nclaimed p1, p2, p3, p4 with 4 dials\n');
+  assert.match(
+    output,
+    /^claimed p1, p2, p3 with 3 dials\nclaimed p1, p2, p3, p4 with 4 dials\nclaimed p1, p2, p3 with \d+ dials\n$/,
+  );
 
   const tsc = [process.execPath, join(root, 'node_modules', 'typescript', 'lib', 'tsc.js'), '--noEmit', '--strict'];
   const node = ['--module', 'nodenext', '--typeRoots', join(root, 'node_modules', '@types'), '--types', 'node'];

@@ -18,7 +18,7 @@ export type RootEvent =
   | { readonly type: 'challengeAnswered'; readonly tunnel: TunnelId }
   /** The agent is draining. Its claim is reassigned immediately, and its open connections may finish. */
   | { readonly type: 'agentDraining'; readonly tunnel: TunnelId }
-  /** The tunnel closed, which immediately frees its claim. This is a tunnel's last event. */
+  /** The tunnel closed, which immediately frees its claim. This is the last event of a tunnel that has asked to attach. */
   | { readonly type: 'tunnelClosed'; readonly tunnel: TunnelId }
   /** A registry session was established with this incarnation. A new incarnation invalidates all fencing tokens. */
   | { readonly type: 'registryConnected'; readonly incarnation: Incarnation }
