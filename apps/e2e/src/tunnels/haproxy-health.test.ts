@@ -13,12 +13,12 @@ import { freeAddress, programPath } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
 import { SHIPPED_HAPROXY } from './shipped-haproxy.ts';
 
-/** The server name and the protocol of each kind of connection. */
+/** The ALPN names of each kind of connection. */
 const KINDS = {
-  tunnel: ['xylem.internal', 'h2'],
-  'relayed tunnel': ['p2.xylem.internal', 'h2'],
-  lane: ['p1.xylem.internal', 'xylem-lane'],
-  browser: ['app.example', 'h2'],
+  tunnel: ['h2', 'xylem-tunnel'],
+  'gRPC client': ['h2'],
+  lane: ['xylem-lane'],
+  browser: ['h2', 'http/1.1'],
 };
 
 /** Starts HAProxy in front of a stand-in for a root proxy, and opens a connection of each kind. */
@@ -49,13 +49,8 @@ async function openConnections(t, config) {
   });
   await once(ops, 'request');
   const closed = [];
-  for (const [kind, [servername, protocol]] of Object.entries(KINDS)) {
-    const socket = connect({
-      host: '127.0.0.1',
-      port: Number(address.split(':')[1]),
-      servername,
-      ALPNProtocols: [protocol],
-    });
+  for (const [kind, ALPNProtocols] of Object.entries(KINDS)) {
+    const socket = connect({ host: '127.0.0.1', port: Number(address.split(':')[1]), ALPNProtocols });
     socket.on('error', () => undefined).on('close', () => closed.push(kind));
     await once(proxy, 'connection');
   }
@@ -71,8 +66,8 @@ for (const [name, config] of Object.entries(SHIPPED_HAPROXY))
     assert.deepEqual(closed, []);
 
     health.status = undefined;
-    await eventually('the tunnels are closed', () => closed.length >= 2);
+    await eventually('the tunnel is closed', () => closed.length > 0);
     const { failed } = health;
     await eventually('a further check', () => health.failed > failed);
-    assert.deepEqual(new Set(closed), new Set(['tunnel', 'relayed tunnel']));
+    assert.deepEqual(closed, ['tunnel']);
   });

@@ -123,6 +123,7 @@ export function createRootChannel(
     resolve: systemResolver,
     probeWaitMs: timeoutMs * PROBE_SHARE,
     serverName: wantedProxy === '' ? options.domain : `${wantedProxy}.${options.domain}`,
+    isTunnel: true,
     timeoutMs,
   });
 }

@@ -9,6 +9,7 @@ test('a handshake is classified by the protocols that it offers', () => {
     ['xylem-lane', true, 'lane'],
     ['h2', false, 'agent'],
     ['h2 xylem-user', false, 'user'],
+    ['h2 xylem-tunnel', false, 'agent'],
     ['h2', true, 'http'],
     ['h2 http/1.1 xylem-user', false, 'http'],
     ['', false, 'http'],

@@ -24,6 +24,8 @@ export const HTTP2_PROTOCOL = 'h2';
 export const LANE_PROTOCOL = 'xylem-lane';
 /** An ALPN name that no server selects. The CLI adds it, so that its handshakes do not queue behind those of agents. */
 export const USER_HINT = 'xylem-user';
+/** Another such name. Agents add it, so that a load balancer can tell their tunnels from other connections. */
+const TUNNEL_HINT = 'xylem-tunnel';
 
 /**
  * Key exchange groups. The first is post-quantum, and all Xylem servers support it. By default Node also generates a
@@ -46,6 +48,7 @@ export interface MutualTlsOptions extends TlsDialOptions {
    * process.
    */
   readonly isSameServer?: boolean;
+  readonly isTunnel?: boolean;
 }
 
 /** An established TLS connection and its authenticated peer. */
@@ -62,6 +65,7 @@ export async function openMutualTls(options: MutualTlsOptions, protocol: string)
   // A registry's enrolment listener serves gRPC only to a client that offers nothing but HTTP/2.
   const isForRegistry = options.serverName?.startsWith('enrol.') === true;
   const protocols = isUser && !isForRegistry ? [protocol, USER_HINT] : [protocol];
+  if (options.isTunnel === true) protocols.push(TUNNEL_HINT);
   const startTls = (tcp: Socket, host: string): TLSSocket => {
     const { tls, serverName = host } = options;
     const material = tls.current();

@@ -8,6 +8,7 @@ import { Connection, Lane, SocketEndpoint, LANE_PROTOCOL, openLane, TlsServer } 
 import type { SecuredConnection } from '@xylem/connection';
 import { readHostPort } from '@xylem/net';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
+import { GrpcChannel } from './channel.ts';
 import { AGENT_URI, createGrpcFixture, SERVER_NAME } from './testing/pair.ts';
 
 const world = await createGrpcFixture();
@@ -61,23 +62,27 @@ test('A13: a handshake that is sent byte by byte is aborted at its deadline', as
   await assert.rejects(outcome.promise, /timed out/);
 });
 
-test('the ClientHello fits in one packet', async (t) => {
-  const hello = Promise.withResolvers<number>();
-  const server = createTcpServer((socket) => {
-    socket
-      .on('error', () => undefined)
-      .once('data', ({ length }) => {
-        hello.resolve(length);
-        socket.destroy();
-      });
-  }).listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  t.after(() => server.close());
-  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
-  await assert.rejects(openLane({ address, tls: world.clientTls, serverName: 'p1.xylem.internal' }));
-  // A 1,500-byte Ethernet payload leaves 1,448 bytes for TCP data.
-  assert.ok((await hello.promise) <= 1_448, `${await hello.promise} bytes`);
-});
+for (const [name, open] of [
+  ['lane', openLane],
+  ['tunnel', (options) => new GrpcChannel({ ...options, isTunnel: true }).connect()],
+])
+  test(`the ClientHello of a ${name as string} fits in one packet`, async (t) => {
+    const hello = Promise.withResolvers<number>();
+    const server = createTcpServer((socket) => {
+      socket
+        .on('error', () => undefined)
+        .once('data', ({ length }) => {
+          hello.resolve(length);
+          socket.destroy();
+        });
+    }).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    t.after(() => server.close());
+    const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+    await assert.rejects(open({ address, tls: world.clientTls, serverName: 'p1.xylem.internal' }));
+    // A 1,500-byte Ethernet payload leaves 1,448 bytes for TCP data.
+    assert.ok((await hello.promise) <= 1_448, `${await hello.promise} bytes`);
+  });
 
 test('an unresponsive address does not block the next one', async (t) => {
   const silent = createTcpServer(() => undefined).listen(0, '127.0.0.1');
