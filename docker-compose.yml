@@ -199,7 +199,6 @@ services:
     scale: 0
     environment: { <<: *root-proxy-environment, XYLEM_REPLICAS_IS_REPLICA: 'true' }
     volumes:
-      - replica-identities:/var/lib/xylem
       - token-replicas:/run/xylem
       - replica-files:/var/lib/xylem-replicas
       - *root-proxy-config
@@ -341,7 +340,6 @@ volumes:
   p1: {}
   p2: {}
   p3: {}
-  replica-identities: {}
   replica-files: {}
   berlin-a: {}
   berlin-b: {}

@@ -62,7 +62,7 @@ ENTRYPOINT ["sh", "/enrolment.sh"]
 # A root proxy that takes its name from its container.
 FROM debian-xylem AS replica
 RUN apt-get update && apt-get install -y --no-install-recommends libjemalloc2 && rm -rf /var/lib/apt/lists/* \
- && install -d -o 10001 -g 10001 -m 700 /var/lib/xylem /var/lib/xylem-replicas /run/xylem
+ && install -d -o 10001 -g 10001 -m 700 /var/lib/xylem-replicas /run/xylem
 COPY deploy/replica.sh /
 ENV LD_PRELOAD=libjemalloc.so.2 MALLOC_CONF=background_thread:true,narenas:1
 USER 10001:10001

@@ -13,7 +13,8 @@ if [ -z "$number" ]; then
 fi
 name=root-proxy-$number
 
+# The key is kept in memory, so a replica joins at each start, even if an earlier one with its name was revoked.
 # enrolment.sh writes a join token into this pipe whenever the root proxy reads it.
 pipe=/run/xylem/$name
 [ -p "$pipe" ] || mkfifo "$pipe"
-exec xylem "$@" --id "$name" --peer-advertise "$address:7201" --identity-dir "/var/lib/xylem/$name" --identity-token-file "$pipe"
+exec xylem "$@" --id "$name" --peer-advertise "$address:7201" --identity-dir /tmp/identity --identity-token-file "$pipe"

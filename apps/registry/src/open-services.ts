@@ -315,7 +315,7 @@ async function openAreas(context: Context, core: CoreServices): Promise<Omit<Reg
   const listLogins = () => logins.loginStore.all();
   const own = { standings, logins, fleet, identities, appPins, grants, http2: new Http2SettingStore(shared) };
   const updates = openUpdates(context, core, own, browserKeys);
-  const isRetired = (proxy: string): boolean => updates.roster.isRetired(proxy);
+  const isRetired = (identity: string): boolean => updates.roster.isRetired(identity);
   return {
     ...shared,
     ...own,

@@ -1,4 +1,7 @@
 import assert from 'node:assert/strict';
+import { mkdirSync, mkdtempDisposableSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { readConfig } from './config.ts';
 
@@ -75,3 +78,18 @@ test('a site proxy needs neither registries nor a peer address, and refuses regi
   assert.ok(problemsOf(...site, '--registries', 'r1:7100').has('registries'));
   assert.ok(problemsOf().has('registries'));
 });
+
+for (const [name, existing, flags, expected] of [
+  ['keeps its files in replicas.dir', 'other', [], /^\S+p1.root-proxy\.audit \S+p1.recordings$/],
+  ['may not hide earlier recordings', 'recordings', [], /would hide .*recordings from searches; move it/],
+  ['may not hide an earlier audit file', 'root-proxy-p1.audit', [], /would hide .*audit from searches; move it/],
+  ['needs an audit file', 'other', ['--audit-enabled=false'], /requires the audit file/],
+])
+  test(`a replica ${name as string}`, () => {
+    using directory = mkdtempDisposableSync(join(tmpdir(), 'xylem-replica-'));
+    mkdirSync(join(directory.path, existing));
+    const paths = ['--identity-dir', directory.path, '--replicas-dir', directory.path];
+    const argv = ['--id', 'p1', '--registries', 'r:1', '--peer-advertise', 'p1:1', '--replicas-is-replica', ...paths];
+    const { config, text } = readConfig({ argv: [...argv, ...(flags as string[])], env: {} });
+    assert.match(text ?? `${config.audit.file} ${config.recordings.dir}`, expected);
+  });

@@ -1,4 +1,5 @@
-import { statSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
+import { join } from 'node:path';
 import { isName, isProxyName } from '@xylem/base';
 import { isWildcardHost, parseHostPort } from '@xylem/net';
 import { locateReplicaFiles } from '@xylem/proxy/replicas';
@@ -294,7 +295,26 @@ function checkAddresses(config: Partial<z.output<typeof keys>>, context: z.Refin
   report(['peer', 'advertise'], `is required because ${listen} is a wildcard address; ${remedy}`);
 }
 
+/** Refuses a replica whose evidence the other root proxies would not find. */
+function checkReplica(config: z.output<typeof keys>, context: z.RefinementCtx): void {
+  const { id, identity, recordings } = config;
+  if (config.replicas?.isReplica !== true) return;
+  const report = (message: string): void =>
+    context.addIssue({ code: 'custom', path: ['replicas', 'isReplica'], message });
+  const { file } = resolveOwnAuditFile(config).audit;
+  if (file === undefined) return report('requires the audit file; remove audit.enabled');
+  const { auditFile, recordingsDir } = locateReplicaFiles(config.replicas.dir, id);
+  const moves = [
+    [file, auditFile],
+    [recordings.dir ?? join(identity.dir, 'recordings'), recordingsDir],
+  ] as const;
+  for (const [from, to] of moves)
+    if (from !== to && existsSync(from))
+      report(`would hide ${from} from searches; move it, and any rotated files, to ${to}`);
+}
+
 const schema = keys
+  .superRefine(checkReplica)
   .superRefine(checkAddresses, { when: () => true })
   .refine(({ drill, storage }) => drill !== true || storage === undefined, {
     path: ['storage'],
@@ -321,9 +341,11 @@ export const PROXY_CONFIG = {
 export function readConfig(input: ConfigInput): ConfigResult<ProxyConfig> {
   const outcome = loadConfig(PROXY_CONFIG, input);
   if (outcome.kind !== 'loaded') return outcome;
-  const { config } = outcome;
-  const fallback = { directory: config.identity.dir, service: 'root-proxy', id: config.id };
-  return { ...outcome, config: resolveReplicaFiles(resolveAuditFile(config, fallback)) };
+  return { ...outcome, config: resolveReplicaFiles(resolveOwnAuditFile(outcome.config)) };
+}
+
+function resolveOwnAuditFile(config: z.output<typeof keys>): z.output<typeof keys> {
+  return resolveAuditFile(config, { directory: config.identity.dir, service: 'root-proxy', id: config.id });
 }
 
 function resolveReplicaFiles(config: ProxyConfig): ProxyConfig {
@@ -332,7 +354,7 @@ function resolveReplicaFiles(config: ProxyConfig): ProxyConfig {
   const { auditFile, recordingsDir } = locateReplicaFiles(config.replicas.dir, id);
   return {
     ...config,
-    audit: { ...audit, file: audit.file && auditFile, isDefault: true },
+    audit: { ...audit, file: auditFile, isDefault: true },
     recordings: { ...recordings, dir: recordingsDir },
   };
 }

@@ -11,7 +11,7 @@ import { isRemovedEphemeralDevice } from '../machines/fleet/sweeper.ts';
 import { isUnlisted } from '../certificates/identities/identities.ts';
 import { getUserState, isRevokedPredecessor } from '../accounts/users/identity-state.ts';
 
-type Services = Pick<RegistryServices, 'factors' | 'identities' | 'store' | 'users'>;
+type Services = Pick<RegistryServices, 'factors' | 'identities' | 'roster' | 'store' | 'users'>;
 
 /** Lists and revokes the identities of users, agents and root proxies alike. */
 export const IDENTITY_OPERATIONS: readonly Operation<Services>[] = [
@@ -19,14 +19,16 @@ export const IDENTITY_OPERATIONS: readonly Operation<Services>[] = [
     route: 'GET /v1/identities',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: async (request, { store }) => {
+    handle: async (request, { store, roster }) => {
       const filter = (record: IdentityRecord): boolean =>
         !isUnlisted(record) && !isRemovedEphemeralDevice(record) && !isRevokedPredecessor(store.mirror, record);
       const prefix = request.leaf ? `${IDENTITIES_PREFIX}leaf/${request.leaf}/` : IDENTITIES_PREFIX;
       const page = await readPage({ store, prefix, decode: decodeIdentity, filter }, request);
-      const identities = page.records
-        .map(identityToWire)
-        .map((each) => ({ ...each, ...getUserState(store.mirror, each) }));
+      const identities = page.records.map(identityToWire).map((each) => ({
+        ...each,
+        ...getUserState(store.mirror, each),
+        ...(roster.isRetired(each.identity) && { isRetired: true }),
+      }));
       return { identities, nextPageToken: page.nextPageToken };
     },
   }),

@@ -59,23 +59,24 @@ export class ClusterRoster {
    */
   async listAbsent(sinceMs: number, deadlineMs: number = LIST_MS): Promise<Absent> {
     const { proxy, link, peers, hasBucket, replicasDir } = this.#deps;
-    const readable = await listReplicas(replicasDir);
+    const { replicas: readable, problems } = await listReplicas(replicasDir);
     const isAbsent = (name: string): boolean => name !== proxy && !peers.names().includes(name);
     const listAbsentReplicas = (): readonly ReplicaFiles[] => readable.filter(({ name }) => isAbsent(name));
-    const isMissing = (name: string): boolean => isAbsent(name) && !readable.some((each) => each.name === name);
     try {
-      const { otherRegistries, runningProxies, stoppedProxies, siteProxies } = await link.unary(
+      const { otherRegistries, runningProxies, stoppedProxies, siteProxies, retiredReplicas } = await link.unary(
         RegistryService.listServices,
         { sinceMs },
         deadlineMs,
       );
+      const isReadable = (name: string): boolean =>
+        readable.some((each) => each.name === name) && retiredReplicas.includes(name);
       // A root proxy that is cut off keeps its connections. One that stopped in order has uploaded its files, unless it
       // is a site proxy.
       const lost = runningProxies
         .filter(isAbsent)
         .map((name) => `root proxy ${name} has no connection to a registry (see: xylem doctor)`);
       const stopped = stoppedProxies
-        .filter((name) => isMissing(name) && (!hasBucket || siteProxies.includes(name)))
+        .filter((name) => isAbsent(name) && !isReadable(name) && (!hasBucket || siteProxies.includes(name)))
         .map((name): [string, Explanation] => {
           const cause = `root proxy ${name} is stopped`;
           const remedy = suggest('revoke-certificate', `proxy/${name}`, 'if that is for good, copy its files, and');
@@ -86,7 +87,7 @@ export class ClusterRoster {
         registries: otherRegistries,
         replicas: listAbsentReplicas(),
         connectionGaps: lost,
-        fileGaps: [...lost, ...explanations.keys()],
+        fileGaps: [...lost, ...explanations.keys(), ...problems],
         explanations,
       };
     } catch {

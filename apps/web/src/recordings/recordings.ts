@@ -45,7 +45,7 @@ export function useRecordings(pauseMs?: number) {
 async function listArchive(proxies: string): Promise<ArchiveListing | undefined> {
   if (proxies === '') return undefined;
   const listing = await requestArchive<ArchiveListing>(proxies, '', AbortSignal.timeout(SEARCH_MS));
-  return listing ?? { recordings: [], problem: 'no root proxy could list the recordings in the storage bucket' };
+  return listing ?? { recordings: [], problem: 'no root proxy could list the archived recordings' };
 }
 
 /** Every root proxy reads the same bucket, so the first response is enough. Returns undefined if all fail. */

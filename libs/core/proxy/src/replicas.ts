@@ -2,15 +2,21 @@
  * Replicas are root proxies that come and go. They keep their audit logs and recordings in `replicas.dir`, which every
  * root proxy can read, so that searches stay complete while a replica is not running.
  */
-import { readdir } from 'node:fs/promises';
+import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { isProxyId } from '@xylem/base';
+import { errorCode, errorMessage, isProxyId } from '@xylem/base';
 import { withDeadline } from '@xylem/net';
 
 export interface ReplicaFiles {
   readonly name: string;
   readonly auditFile: string;
   readonly recordingsDir: string;
+}
+
+interface ReplicaListing {
+  readonly replicas: readonly ReplicaFiles[];
+  /** Empty unless the directory cannot be read, and any replica may therefore be missing. */
+  readonly problems: readonly string[];
 }
 
 /** A network file system may hang. */
@@ -21,14 +27,24 @@ export function locateReplicaFiles(directory: string, name: string): ReplicaFile
   return { name, auditFile: join(own, 'root-proxy.audit'), recordingsDir: join(own, 'recordings') };
 }
 
-/**
- * Lists the replicas that have files, running or not. The list is empty if the directory cannot be read, so that
- * searches name the stopped replicas as missing.
- */
-export async function listReplicas(directory: string | undefined): Promise<readonly ReplicaFiles[]> {
-  if (directory === undefined) return [];
-  const entries = await withDeadline(readdir(directory, { withFileTypes: true }), LIST_MS).catch(() => undefined);
-  return (entries ?? [])
-    .filter((entry) => entry.isDirectory() && isProxyId(entry.name))
-    .map(({ name }) => locateReplicaFiles(directory, name));
+/** Lists the replicas that have an audit file, running or not. Never rejects. */
+export async function listReplicas(directory: string | undefined): Promise<ReplicaListing> {
+  if (directory === undefined) return { replicas: [], problems: [] };
+  try {
+    const replicas = await withDeadline(readReplicas(directory), LIST_MS, () => {
+      throw new Error('the disk did not respond in time');
+    });
+    return { replicas, problems: [] };
+  } catch (error) {
+    return { replicas: [], problems: [`cannot list replicas.dir: ${errorMessage(error)} (check its volume)`] };
+  }
+}
+
+async function readReplicas(directory: string): Promise<readonly ReplicaFiles[]> {
+  const named = (await readdir(directory)).filter(isProxyId).map((name) => locateReplicaFiles(directory, name));
+  const ignoreMissing = (error: unknown): [] => {
+    if (errorCode(error) !== 'ENOENT' && errorCode(error) !== 'ENOTDIR') throw error;
+    return [];
+  };
+  return (await Promise.all(named.map((files) => stat(files.auditFile).then(() => [files], ignoreMissing)))).flat();
 }

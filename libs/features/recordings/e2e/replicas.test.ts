@@ -60,8 +60,9 @@ test('a replica that has recorded a session', async (t) => {
     await assertWhole();
   });
 
-  await t.test('does not hold up a rotation of the CA', async () => {
+  await t.test('is not expected by doctor, and does not hold up a rotation of the CA', async () => {
     const administer = async (...args: string[]) => (await deployment.xylem([...args, ...deployment.adminFlags])).out;
+    assert.match(await administer('doctor'), /identities: 3 of 3 are valid/);
     await administer('ca', 'rotate');
     const status = await administer('ca', 'status');
     assert.match(status, /berlin\/agent\/a1/);

@@ -35,8 +35,8 @@ export interface CaRotationDeps {
   readonly listLogins: () => Promise<readonly CertificateHolder[]>;
   /** Tells how long an agent has been offline. */
   readonly describeAgent: (mirror: RegistryStore['mirror'], agent: IdentityRecord) => { readonly absentMs: bigint };
-  /** Whether the root proxy of this name is a replica that has shut down. */
-  readonly isRetired: (proxy: string) => boolean;
+  /** Whether an identity is that of a replica that has shut down. */
+  readonly isRetired: (identity: string) => boolean;
   /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
 }
@@ -219,7 +219,7 @@ export class CaRotation {
     const away = this.#deps.store.mirror
       .range(IDENTITIES_PREFIX)
       .flatMap(({ value }) => (isTrusted(value) ? [] : (decodeIdentity(value) ?? [])))
-      .filter((each) => each.root !== '' && this.#mayConnect(each));
+      .filter((each) => each.root !== '' && this.#mayConnect(each) && !this.#deps.isRetired(each.identity));
     const behind = { services: [], users: [], usersUntilMs: 0 };
     return { ...roots, behind, lagging: this.#describeServices(away, roots) };
   }
@@ -234,7 +234,7 @@ export class CaRotation {
     // A root proxy with an expired certificate is not serving, and most were scaled away. One that returns can follow.
     const isDispensable = (record: IdentityRecord): boolean =>
       record.identity.startsWith('proxy/') &&
-      (record.notAfterMs < now() || isRetired(record.identity.slice('proxy/'.length))) &&
+      (record.notAfterMs < now() || isRetired(record.identity)) &&
       predict(record) === 'follows';
     const behind = records.filter((record) => names.has(record.identity) && !isDispensable(record));
     return { ...users, services: this.#describeServices(behind, after) };

@@ -10,6 +10,7 @@ import {
 import type { IdentityRecord, VersionedRecord } from '@xylem/pki';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { planDeletion, planWrite, retryOnConflict } from '../../store/transaction.ts';
+import { REPLICAS_PREFIX } from '../../store/records/roster-record.ts';
 import { returnKey } from './return-records.ts';
 
 /** Holds the result of `readPruningCutoff`, in decimal. */
@@ -68,7 +69,10 @@ export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number
   for (let at = 0; at < gone.length; at += BATCH) {
     const batch = gone.slice(at, at + BATCH);
     const names = batch.map(({ key }) => key.slice(IDENTITIES_PREFIX.length));
-    const { steps } = planDeletion(...batch.map(({ key }) => key), ...names.map(inventoryKey), ...names.map(returnKey));
+    const described = names.map((name) =>
+      name.startsWith('proxy/') ? REPLICAS_PREFIX + name.slice('proxy/'.length) : inventoryKey(name),
+    );
+    const { steps } = planDeletion(...batch.map(({ key }) => key), ...described, ...names.map(returnKey));
     // If an identity renews concurrently, its whole batch is left for the next sweep.
     if (await store.commit({ compares: batch.map(compareUnchanged), steps })) deleted += batch.length;
   }

@@ -17,6 +17,7 @@ const reportSchema = z.object({
 
 type ListProxies = () => Pick<wire.ListServicesResponse, 'runningProxies' | 'stoppedProxies'> & {
   readonly siteProxies?: readonly string[];
+  readonly retiredReplicas?: readonly string[];
 };
 
 /**
@@ -55,18 +56,21 @@ export class SuppliedCertificates {
   }
 
   /**
-   * Returns the hosts that every root proxy covers with an unexpired certificate. Site proxies do not count.
+   * Returns the hosts that every root proxy covers with an unexpired certificate. Site proxies and retired replicas do not count.
    *
    * @param scope With `running`, stopped root proxies count only while none is running.
    */
   selectCovered(hosts: readonly string[], scope: 'running' | 'joined' = 'running'): readonly string[] {
     const reports = this.#reports.mirrored.filter(({ notAfterMs }) => notAfterMs > Date.now());
     if (reports.length === 0) return [];
-    const { runningProxies: running, stoppedProxies: stopped, siteProxies = [] } = this.#listProxies();
-    const isUnbound = (name: string): boolean => !siteProxies.includes(name);
-    const proxies = (scope === 'running' && running.some(isUnbound) ? running : [...running, ...stopped]).filter(
-      isUnbound,
-    );
+    const {
+      runningProxies: running,
+      stoppedProxies: stopped,
+      siteProxies = [],
+      retiredReplicas = [],
+    } = this.#listProxies();
+    const counts = (name: string): boolean => !siteProxies.includes(name) && !retiredReplicas.includes(name);
+    const proxies = (scope === 'running' && running.some(counts) ? running : [...running, ...stopped]).filter(counts);
     const own = proxies.map((name) => reports.find(({ proxy }) => proxy === name));
     const isCovered = (host: string): boolean =>
       own.every((report) => coversHost(report?.names ?? [], host) || report?.wildcards?.includes(host) === true);

@@ -111,18 +111,26 @@ export class ServiceRoster {
     void store.commit(isReplica ? put : planDeletion(key)).catch(() => undefined);
   }
 
-  /** Whether a root proxy is a replica that has shut down. Nothing waits for it, and it may never return. */
-  isRetired(proxy: string): boolean {
-    const { store, replica, confirmations } = this.#deps;
-    if (store.mirror.get(REPLICAS_PREFIX + proxy) === undefined) return false;
-    return !replica.listRunning().includes(proxy) && !confirmations.listLost().includes(proxy);
+  /** Whether an identity is that of a replica that has shut down. Nothing waits for it, and it may never return. */
+  isRetired(identity: string): boolean {
+    const proxy = identity.slice('proxy/'.length);
+    return (
+      identity.startsWith('proxy/') &&
+      this.#deps.store.mirror.get(REPLICAS_PREFIX + proxy) !== undefined &&
+      !this.#listRunning().includes(proxy)
+    );
+  }
+
+  /** Includes the lost root proxies, which may still be running. */
+  #listRunning(): string[] {
+    return [...this.#deps.replica.listRunning(), ...this.#deps.confirmations.listLost()];
   }
 
   /** A root proxy that stops in order has uploaded its files to the bucket, unless it is a site proxy. */
   #findStoppedProxies(): void {
-    const { stoppedProxies, siteProxies } = this.list({ sinceMs: 0 });
+    const { stoppedProxies, siteProxies, retiredReplicas } = this.list({ sinceMs: 0 });
     const hasFiles = (name: string): boolean =>
-      siteProxies.includes(name) || (this.#deps.settings.storage === undefined && !this.isRetired(name));
+      siteProxies.includes(name) || (this.#deps.settings.storage === undefined && !retiredReplicas.includes(name));
     this.#stopped = new Map(
       stoppedProxies.filter(hasFiles).map((name) => [name, this.#stopped.get(name) ?? Date.now()]),
     );
@@ -165,15 +173,17 @@ export class ServiceRoster {
   }
 
   list({ sinceMs }: wire.ListServicesRequest): wire.ListServicesResponse {
-    const { store, replica, confirmations } = this.#deps;
-    const running = [...replica.listRunning(), ...confirmations.listLost()];
+    const { store } = this.#deps;
+    const running = this.#listRunning();
     const identities = store.mirror.under(`${IDENTITIES_PREFIX}proxy/`).flatMap((text) => decodeIdentity(text) ?? []);
     const valid = identities.filter((each) => !each.revoked && getLatestExpiry(each) >= sinceMs);
     const toName = ({ identity }: IdentityRecord): string => identity.slice('proxy/'.length);
+    const stopped = valid.map(toName).filter((name) => !running.includes(name));
     return {
       otherRegistries: this.listOtherRegistries(),
       runningProxies: running,
-      stoppedProxies: valid.map(toName).filter((name) => !running.includes(name)),
+      stoppedProxies: stopped,
+      retiredReplicas: stopped.filter((name) => store.mirror.get(REPLICAS_PREFIX + name) !== undefined),
       siteProxies: identities.filter(({ site }) => site !== undefined).map(toName),
     };
   }

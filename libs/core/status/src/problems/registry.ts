@@ -58,7 +58,7 @@ export async function checkIdentities(
   isUnsupported: Sources['isUnsupported'],
 ): Promise<readonly Finding[]> {
   const pages = await fetchAllPages((page) => call(AdminService.listIdentities, page));
-  const identities = pages.flatMap((page) => page.identities);
+  const identities = pages.flatMap((page) => page.identities).filter(({ isRetired }) => isRetired !== true);
   const pending = await fetchPendingDevices(call).catch((error: unknown) => {
     if (isUnsupported?.(error) !== true) throw error;
   });

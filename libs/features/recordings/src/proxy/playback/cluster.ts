@@ -22,7 +22,7 @@ export interface ClusterRecordingsDeps {
 const PEER_MS = 5_000;
 /** Deadline of a search on a peer. Must exceed the time after which the peer stops searching. */
 const PEER_SEARCH_MS = 12_000;
-/** Used in place of a root proxy's name to mean that a recording is in the bucket. */
+/** Used in place of a root proxy's name to mean that a recording is in the bucket, or among a stopped replica's files. */
 const BUCKET = '';
 
 /** Lists, searches and reads the files of recordings on all root proxies and in the bucket. */
@@ -115,7 +115,7 @@ export class ClusterRecordings {
         return { recordings: found.matches, isComplete: found.isComplete };
       };
       const { recordings, isComplete } = await search().catch(() => ({ recordings: [], isComplete: false }));
-      const where = name === BUCKET ? 'in the bucket' : `on root proxy ${name}`;
+      const where = name === BUCKET ? 'in the archive' : `on root proxy ${name}`;
       if (!isComplete) silent.push({ name, detail: `the search did not cover all recordings ${where}` });
       return recordings.map(({ id, lines }) => ({ id, lines: [...lines] }));
     });

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempDisposableSync, readdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempDisposableSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
@@ -18,6 +18,7 @@ function openArchive(t, running = [], bucket?: object) {
   t.after(() => directory.remove());
   const recordings = join(directory.path, 'r1', 'recordings');
   for (const path of [recordings, join(directory.path, 'r2')]) mkdirSync(path, { recursive: true });
+  for (const name of ['r1', 'r2']) writeFileSync(join(directory.path, name, 'root-proxy.audit'), '');
   writeFileSync(join(recordings, `${ID}.cast`), CAST);
   writeFileSync(join(recordings, `${LOST}.cast`), '\0\0');
   return { archive: new ReplicaArchive({ directory: directory.path, listRunning: () => running, bucket }), recordings };
@@ -44,7 +45,6 @@ for (const [name, running, withBucket, expected] of [
 
 test('a recording is searched and read without a write to its directory', async (t) => {
   const { archive, recordings } = openArchive(t);
-  await archive.catalog();
   assert.match(await text(archive.candidates(ID, new TextQuery('needle'), signal)), /a needle/);
   assert.equal(await text(await archive.open(await archive.find(ID, signal), signal, 5)), CAST.slice(5));
   assert.deepEqual(readdirSync(recordings), [`${ID}.cast`, `${LOST}.cast`]);
@@ -60,4 +60,6 @@ test('a directory that cannot be listed is named', async (t) => {
   const { archive, recordings } = openArchive(t);
   writeFileSync(join(recordings, '..', '..', 'r2', 'recordings'), '');
   assert.match((await archive.catalog()).problems.join(), /^cannot list .*r2.recordings: /);
+  rmSync(join(recordings, '..', '..'), { recursive: true });
+  assert.match((await archive.catalog()).problems.join(), /^cannot list replicas\.dir: /);
 });

@@ -71,7 +71,7 @@ export class ReplicaArchive implements Archive {
   }
 
   async *candidates(id: string, query: TextQuery, signal: AbortSignal): AsyncGenerator<Buffer> {
-    const file = this.#listed.get(id);
+    const file = this.#listed.get(id) ?? (await this.#locate(id));
     if (file === undefined) {
       yield* this.#deps.bucket?.candidates(id, query, signal) ?? [];
       return;
@@ -82,7 +82,8 @@ export class ReplicaArchive implements Archive {
 
   /** Also looks at the running replicas, because one may have returned since its file was listed. */
   async #locate(id: string): Promise<ReplicaFile | undefined> {
-    for (const { name, recordingsDir } of RECORDING_ID.test(id) ? await listReplicas(this.#deps.directory) : []) {
+    if (!RECORDING_ID.test(id)) return undefined;
+    for (const { name, recordingsDir } of (await listReplicas(this.#deps.directory)).replicas) {
       const summary = await summarizeFile(id, recordingPath(recordingsDir, id));
       if (typeof summary === 'object') return { directory: recordingsDir, manifest: toManifest(name, summary) };
     }
@@ -92,8 +93,9 @@ export class ReplicaArchive implements Archive {
   async #listStopped(): Promise<ArchiveCatalog> {
     // The caller asks the running root proxies at this same moment, so that none is left out.
     const running = this.#deps.listRunning();
-    const stopped = (await listReplicas(this.#deps.directory)).filter(({ name }) => !running.includes(name));
-    const problems: string[] = [];
+    const listing = await listReplicas(this.#deps.directory);
+    const stopped = listing.replicas.filter(({ name }) => !running.includes(name));
+    const problems = [...listing.problems];
     const lists = stopped.map((replica) =>
       withDeadline(this.#listFiles(replica), CATALOG_TIMEOUT_MS, () => {
         throw new Error('the disk did not respond in time; try again');

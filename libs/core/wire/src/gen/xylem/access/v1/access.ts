@@ -232,7 +232,10 @@ export interface WatchMembershipResponse {
   claims: WatchedClaim[];
   /** The number of further claims, which did not fit in the message. */
   omittedClaims: number;
-  /** False while the responding root proxy has no session with a registry. The other fields may then be outdated or empty. */
+  /**
+   * False while the responding root proxy has no session with a registry. The other fields may then be outdated or empty.
+   * They also stand still while the registry cannot reach its store, which `GetStatus` reports.
+   */
   registryConnected: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }

@@ -1462,7 +1462,11 @@ export interface IdentityRecord {
     | boolean
     | undefined;
   /** The site that a site proxy serves. */
-  site?: string | undefined;
+  site?:
+    | string
+    | undefined;
+  /** Set for a root proxy that ran as a replica and has shut down. It need not return. */
+  isRetired?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -14191,6 +14195,7 @@ function createBaseIdentityRecord(): IdentityRecord {
     detail: "",
     unattendedReturn: undefined,
     site: undefined,
+    isRetired: undefined,
     _unknownFields: {},
   };
 }
@@ -14229,6 +14234,9 @@ export const IdentityRecord: MessageFns<IdentityRecord> = {
     }
     if (message.site !== undefined) {
       writer.uint32(66).string(message.site);
+    }
+    if (message.isRetired !== undefined) {
+      writer.uint32(72).bool(message.isRetired);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -14318,6 +14326,14 @@ export const IdentityRecord: MessageFns<IdentityRecord> = {
             message.site = reader.string();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.isRetired = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14357,6 +14373,7 @@ export const IdentityRecord: MessageFns<IdentityRecord> = {
     message.detail = object.detail ?? "";
     message.unattendedReturn = object.unattendedReturn ?? undefined;
     message.site = object.site ?? undefined;
+    message.isRetired = object.isRetired ?? undefined;
     return message;
   },
 };

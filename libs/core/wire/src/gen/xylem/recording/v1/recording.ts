@@ -36,7 +36,7 @@ export interface RecordingFile {
     | undefined;
   /** The root proxy that wrote it. */
   proxy: string;
-  /** True if it is read from the bucket. */
+  /** True if it is read from the bucket, or from the files of a replica that has stopped. */
   isArchived: boolean;
   user: string;
   /** The account on the node. */

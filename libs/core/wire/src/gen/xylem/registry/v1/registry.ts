@@ -866,6 +866,8 @@ export interface ListServicesResponse {
   stoppedProxies: string[];
   /** The names, in both lists, that belong to site proxies. */
   siteProxies: string[];
+  /** The names in `stopped_proxies` that last registered as replicas. */
+  retiredReplicas: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -8143,7 +8145,14 @@ export const ListServicesRequest: MessageFns<ListServicesRequest> = {
 };
 
 function createBaseListServicesResponse(): ListServicesResponse {
-  return { otherRegistries: [], runningProxies: [], stoppedProxies: [], siteProxies: [], _unknownFields: {} };
+  return {
+    otherRegistries: [],
+    runningProxies: [],
+    stoppedProxies: [],
+    siteProxies: [],
+    retiredReplicas: [],
+    _unknownFields: {},
+  };
 }
 
 export const ListServicesResponse: MessageFns<ListServicesResponse> = {
@@ -8159,6 +8168,9 @@ export const ListServicesResponse: MessageFns<ListServicesResponse> = {
     }
     for (const v of message.siteProxies) {
       writer.uint32(34).string(v!);
+    }
+    for (const v of message.retiredReplicas) {
+      writer.uint32(42).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8216,6 +8228,14 @@ export const ListServicesResponse: MessageFns<ListServicesResponse> = {
             message.siteProxies.push(reader.string());
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.retiredReplicas.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8245,6 +8265,7 @@ export const ListServicesResponse: MessageFns<ListServicesResponse> = {
     message.runningProxies = object.runningProxies?.map((e) => e) || [];
     message.stoppedProxies = object.stoppedProxies?.map((e) => e) || [];
     message.siteProxies = object.siteProxies?.map((e) => e) || [];
+    message.retiredReplicas = object.retiredReplicas?.map((e) => e) || [];
     return message;
   },
 };
