@@ -5,10 +5,15 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { createRecordingId, TextQuery } from '../../index.ts';
+import { isOwnedBy } from './ownership.ts';
 import { ReplicaArchive } from './replica-archive.ts';
 
 const [ID, LOST, UPLOADED] = [1, 2, 3].map((second) => createRecordingId(second * 1_000, 'nobody'));
-const HEADER = { version: 2, timestamp: 1, xylem: { user: 'alice', login: 'root', address: 'web.berlin:22' } };
+const HEADER = {
+  version: 2,
+  timestamp: 1,
+  xylem: { user: 'alice', userId: 'first', login: 'root', address: 'web.berlin:22' },
+};
 const CAST = `${JSON.stringify(HEADER)}\n[0.1,"o","a needle\\r\\n"]\n`;
 const { signal } = new AbortController();
 
@@ -48,6 +53,12 @@ test('a recording is searched and read without a write to its directory', async 
   assert.match(await text(archive.candidates(ID, new TextQuery('needle'), signal)), /a needle/);
   assert.equal(await text(await archive.open(await archive.find(ID, signal), signal, 5)), CAST.slice(5));
   assert.deepEqual(readdirSync(recordings), [`${ID}.cast`, `${LOST}.cast`]);
+});
+
+test('a recording belongs to its user, and not to a later user of the same name', async (t) => {
+  const manifest = await openArchive(t).archive.find(ID, signal);
+  const owns = (userId) => isOwnedBy(manifest, { user: 'alice', userId, userCreatedAtMs: 0 });
+  assert.deepEqual([owns('first'), owns('second')], [true, false]);
 });
 
 test('an ID cannot name a file outside the recordings', async (t) => {
