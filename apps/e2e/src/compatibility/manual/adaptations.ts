@@ -76,6 +76,7 @@ const ADAPTATIONS: readonly (readonly [Selector, Partial<Omit<Example, 'command'
   [/site pin --signers/, { before: 'xylem site status | grep xylem-site > sites' }],
 
   // Servers and agents.
+  [/openid\.md: xylem apps openid add/, { before: 'xylem apps add notes.apps.example web.berlin:80' }],
   [
     /: xylem server --(?!yes)|getting-started\.md: sudo xylem server .*--acme/,
     { startsDeployment: true, keepsRunning: true, output: /more machines/ },
