@@ -39,7 +39,7 @@ export async function benchStartup(run: BenchRun): Promise<void> {
   for (const [, , time] of contestants) await retryUntilReady([agent], time);
   for (let round = 0; round < options.rounds; round += 1) await measureRound(run, contestants);
   report.about(
-    `Each measurement starts a new process. One earlier run has filled the page cache. Runs of the different commands are interleaved, and each round reports the median of ${COMMANDS_PER_ROUND} runs. Rounds: ${options.rounds}.`,
+    `Each measurement starts a new process, with a warm page cache. The commands are interleaved, and each round reports the median of ${COMMANDS_PER_ROUND} runs. Rounds: ${options.rounds}.`,
   );
 }
 
