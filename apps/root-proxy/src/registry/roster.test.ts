@@ -35,7 +35,7 @@ for (const [name, unary, hasBucket, connections, files] of [
 ])
   test(name, async () => {
     const roster = new ClusterRoster({ proxy: 'p1', hasBucket, link: { unary }, peers: { names: () => ['peer'] } });
-    const { connectionGaps, fileGaps } = await roster.listAbsent(0);
+    const [connectionGaps, { fileGaps }] = [await roster.listConnectionGaps(1), await roster.listAbsent(0)];
     const subjects = (gaps) => gaps.map((gap) => gap.split(' ')[2]);
     assert.deepEqual([subjects(connectionGaps), subjects(fileGaps)], [connections, files]);
   });

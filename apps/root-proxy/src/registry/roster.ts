@@ -57,8 +57,17 @@ export class ClusterRoster {
    *
    * @param sinceMs The start of the period of interest. A root proxy that had been retired by then is not missing.
    */
-  async listAbsent(sinceMs: number, deadlineMs: number = LIST_MS): Promise<Absent> {
-    const { proxy, link, peers, hasBucket, replicasDir } = this.#deps;
+  listAbsent(sinceMs: number): Promise<Absent> {
+    return this.#list(sinceMs, LIST_MS, this.#deps.replicasDir);
+  }
+
+  /** Like `connectionGaps` of `listAbsent`, but does not wait for the replicas' volume. Never rejects. */
+  async listConnectionGaps(deadlineMs: number): Promise<readonly string[]> {
+    return (await this.#list(Date.now(), deadlineMs, undefined)).connectionGaps;
+  }
+
+  async #list(sinceMs: number, deadlineMs: number, replicasDir: string | undefined): Promise<Absent> {
+    const { proxy, link, peers, hasBucket } = this.#deps;
     const { replicas: readable, problems } = await listReplicas(replicasDir);
     const isAbsent = (name: string): boolean => name !== proxy && !peers.names().includes(name);
     const listAbsentReplicas = (): readonly ReplicaFiles[] => readable.filter(({ name }) => isAbsent(name));

@@ -8,7 +8,7 @@ export const LIST_MS = 1_000;
 
 export interface OtherProxies {
   readonly peers: CallablePeers;
-  readonly roster: Pick<ClusterRoster, 'listAbsent'>;
+  readonly roster: Pick<ClusterRoster, 'listConnectionGaps'>;
 }
 
 /** Asks every other root proxy for its live state. `gaps` says whose is missing, and is empty if none is. */
@@ -17,9 +17,9 @@ export async function gatherFromProxies<Request, Response>(
   method: MethodDefinition<Request, Response>,
   request: Request,
 ): Promise<{ readonly answers: readonly Response[]; readonly gaps: string }> {
-  const [{ answers, silent }, { connectionGaps }] = await Promise.all([
+  const [{ answers, silent }, connectionGaps] = await Promise.all([
     callPeers(peers, method, request, LIST_MS),
-    roster.listAbsent(Date.now(), LIST_MS),
+    roster.listConnectionGaps(LIST_MS),
   ]);
   const gaps = [...(silent.length > 0 ? [describeSilentPeers(silent)] : []), ...connectionGaps];
   return { answers, gaps: gaps.join(', and ') };

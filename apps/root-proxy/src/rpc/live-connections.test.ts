@@ -9,7 +9,7 @@ function createLive(answers: Record<string, object | undefined>): LiveConnection
     names: () => Object.keys(answers),
     get: (name) => ({ unary: async () => answers[name] ?? Promise.reject(new Error('deadline exceeded')) }),
   };
-  const roster = { listAbsent: async () => ({ connectionGaps: [] }) };
+  const roster = { listConnectionGaps: async () => [] };
   return new LiveConnections({ proxy: 'p1', dials: { live: () => [], end: () => undefined }, peers, roster });
 }
 

@@ -62,7 +62,7 @@ export class LiveConnections {
       throw new StatusError(Status.UNAVAILABLE, detail);
     }
     const remedy = request.any ? suggest('see-connections') : "only administrators can end other users' connections";
-    const { connectionGaps } = await this.#deps.roster.listAbsent(Date.now(), LIST_MS);
+    const connectionGaps = await this.#deps.roster.listConnectionGaps(LIST_MS);
     const problem = [`you have no open connection with ID ${request.id}`, ...connectionGaps].join(', but ');
     throw new StatusError(Status.NOT_FOUND, explain(problem, remedy));
   }
