@@ -94,6 +94,14 @@ const EXAMPLES = [
     [],
     [relabel('', 'prod')],
   ],
+  [
+    [
+      { allow: ['group:suspended'], ...PROD },
+      { ...SUSPENDED, ...PROD },
+    ],
+    [],
+    [suspend, relabel('', 'prod')],
+  ],
 ].map(([rules, before, after]) => [{ policy: formatPolicy(rules), groups: [[], []], before, after }]);
 
 /** Lists all that a user has in a store. It shares no code with the replay. */

@@ -39,6 +39,24 @@ const CASES: Record<string, readonly [rules: string[], changes: OmittedChange[],
     [gets('berlin'), gets('berlin', 'team')],
     ["deny: [bob], sites: [berlin], nodes: ['*']"],
   ],
+  'a rule that needs an omitted group and an omitted label needs neither': [
+    ['deny: [group:g], labels: { env: x }'],
+    [gets('berlin'), joins('ann')],
+    [
+      "deny: [ann], nodes: ['*'], labels: { env: x }",
+      "deny: [group:g], sites: [berlin], nodes: ['*']",
+      "deny: [ann], sites: [berlin], nodes: ['*']",
+    ],
+  ],
+  "nor is such a rule's second factor evaded": [
+    ['allow: [group:g], labels: { env: x }, mfa: 10m', `allow: [everyone], ${DB}`],
+    [joins('ann'), gets('berlin')],
+    [
+      "deny: [ann], nodes: ['*'], labels: { env: x }",
+      "deny: [group:g], sites: [berlin], nodes: ['*']",
+      "deny: [ann], sites: [berlin], nodes: ['*']",
+    ],
+  ],
   "a label's second factor is not evaded through another rule": [
     ['allow: [bob], labels: { env: x }, mfa: 10m', `allow: [everyone], ${DB}`],
     [gets('berlin'), gets('paris')],

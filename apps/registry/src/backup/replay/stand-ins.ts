@@ -32,7 +32,14 @@ const MAX_ITEMS = 255;
 
 /** Returns the policy with the rules for `store.standIns`, and reports those changes as lost. */
 export function addStandIns(store: RestoredStore, yaml: string): string {
-  if (store.standIns.length === 0) return yaml;
+  const labels = store.standIns.filter(({ kind }) => kind === 'label');
+  const others = store.standIns.filter(({ kind }) => kind !== 'label');
+  // Labels come last, because a rule that stands in for a group may itself select an omitted label.
+  return addRules(store, addRules(store, yaml, others), labels);
+}
+
+function addRules(store: RestoredStore, yaml: string, changes: readonly OmittedChange[]): string {
+  if (changes.length === 0) return yaml;
   const outcome = readPolicy(yaml);
   if (!outcome.ok) return yaml;
   const { policy } = outcome;
@@ -50,10 +57,10 @@ export function addStandIns(store: RestoredStore, yaml: string): string {
   let number = 0;
   const findName = (): string => (written.has(`restore-${++number}`) ? findName() : `restore-${number}`);
   const labels = Map.groupBy(
-    store.standIns.filter((change) => change.kind === 'label'),
+    changes.filter((change) => change.kind === 'label'),
     ({ leaf }) => leaf,
   );
-  for (const change of store.standIns) {
+  for (const change of changes) {
     const omittedKeys = change.kind === 'label' ? (labels.get(change.leaf) ?? []).map(({ key }) => key) : [];
     const places = listStandIns(change, policy, written, omittedKeys).map(({ fields, list, item }) => {
       const id = JSON.stringify([list, fields]);
