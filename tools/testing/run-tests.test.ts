@@ -22,12 +22,12 @@ function runProgram(root: string, program: string) {
   return { status, lines: stdout.trim().split('\n'), output: stdout + stderr };
 }
 
-function runIn(root: string, patterns: readonly string[] = []) {
+function runIn(root: string, patterns: readonly string[] = [], shuffle?: string) {
   return runProgram(
     root,
     `import { runTests } from ${JSON.stringify(RUNNER)};
     import { isSuccess, summaryLines } from ${JSON.stringify(join(import.meta.dirname, 'summary.ts'))};
-    const outcome = await runTests(${JSON.stringify(root)}, 'all', ${JSON.stringify({ patterns })});
+    const outcome = await runTests(${JSON.stringify(root)}, 'all', ${JSON.stringify({ patterns, shuffle })});
     console.log(summaryLines(outcome).join('\\n'));
     process.exit(isSuccess(outcome) ? 0 : 1);`,
   );
@@ -64,6 +64,18 @@ test('runs end-to-end tests after unit tests and prints one summary for both', (
     ['ℹ tests 4'],
   );
   assert.ok(output.indexOf('has no size') < output.indexOf('goes end to end'), output);
+});
+
+test('property tests try the same cases on every run, and others in a shuffled run', (t) => {
+  const root = makeTests(t, {
+    'libs/core/pool/src/size.test.ts':
+      "import * as fc from 'fast-check';\ntest(`cases ${await fc.sample(fc.nat(), 20)}`, () => {});",
+  });
+  const [first, second, shuffled] = [undefined, undefined, 'another seed'].map(
+    (shuffle) => /cases [\d,]+/.exec(runIn(root, [], shuffle).output)[0],
+  );
+  assert.equal(second, first);
+  assert.notEqual(shuffled, first);
 });
 
 test('counts failures, lists them at the end and exits with status 1', (t) => {

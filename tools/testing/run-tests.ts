@@ -40,6 +40,7 @@ export async function runTests(root: string, suite: Suite, run: TestRun): Promis
     files: shuffleFiles(phase.files, shuffle).filter((file) => selected.has(file)),
   }));
   await prepareTestEnvironment();
+  if (shuffle !== undefined) process.env['TEST_SEED'] = shuffle;
   const needs = findNeeds(root, [...selected]);
   const problem = await provideNeeds(needs, run.install === true, log);
   if (problem !== undefined) {

@@ -7,7 +7,7 @@ export interface TestArguments {
   /** Parts of the paths of the files to run. Without any, the whole suite runs. */
   readonly patterns: readonly string[];
   readonly shard?: Shard | undefined;
-  /** Any text, which selects an order of the files. */
+  /** Any text, which selects an order of the files and the cases of property tests. */
   readonly shuffle?: string | undefined;
   /** Gives every file a process of its own. */
   readonly alone?: boolean | undefined;
