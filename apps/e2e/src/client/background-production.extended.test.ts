@@ -259,7 +259,8 @@ describe('a connected laptop', () => {
       /"account_locked":true/,
       LONG_WAIT,
     );
-    await setPolicy(POLICY);
+    // The change is unconfirmed until the root proxy has registered again.
+    await eventually(() => setPolicy(POLICY).then(() => 'confirmed', String), /^confirmed/);
   });
 
   test('after a restore, the request stays revoked and the running client uses a new one', async () => {

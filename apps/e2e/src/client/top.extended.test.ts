@@ -18,7 +18,7 @@ test('xylem top shows xylem ssh as encrypted end to end after it has resumed', a
   const echoAndList = async (): Promise<string> => {
     ssh.stdin.write('x');
     await once(ssh.stdout, 'data', { signal: AbortSignal.timeout(WAIT_MS) });
-    const [connection] = JSON.parse(await programOutput(xylem, ['top', '--json'])).connections;
+    const [connection] = JSON.parse(await programOutput(xylem, ['top', '--json', '--allow-partial'])).connections;
     assert.partialDeepStrictEqual(connection, { sealed: false, endToEndSsh: true });
     return connection.proxy;
   };

@@ -194,7 +194,8 @@ describe('one request for an incident', () => {
       .getByRole('navigation')
       .getByRole('link', { name: /^Terminals/ })
       .click();
-    await tester.page.getByText(CAUSE).waitFor();
+    // The web UI shows the time in the browser's format.
+    await tester.page.getByText(/temporary access to \S+ ended at .+, when it was revoked/).waitFor();
     assert.deepEqual(problems, []);
   });
 });
