@@ -59,6 +59,7 @@ export class RegistryUpdateHandler implements SessionHost {
   readonly #left = Promise.withResolvers<boolean>();
   #expiryTimer: NodeJS.Timeout | undefined;
   #trust: string | undefined;
+  #incarnation: Incarnation | undefined;
   /**
    * Revision of the newest policy, revocation or label update. Sent in each hello, so that the registry can detect a
    * rollback of the store.
@@ -102,6 +103,9 @@ export class RegistryUpdateHandler implements SessionHost {
     tunnelServer.leafPolicies.fill();
     security.sessions.fill();
     this.#webCertificate.report();
+    // Every restore ends the incarnations of all root proxies.
+    if (this.#incarnation !== undefined && incarnation !== this.#incarnation) tunnelServer.reportAgentsAgain();
+    this.#incarnation = incarnation;
     void tunnelServer.inventory
       .describe(INVENTORY_TIMEOUT_MS)
       .then(({ agents }) => dials.rememberLeaves(agents.map(({ leaf }) => leaf)));

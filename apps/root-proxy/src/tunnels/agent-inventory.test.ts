@@ -50,6 +50,23 @@ test('reports no node list that the agent has yet to send', async (t) => {
   inventory.close();
 });
 
+test('reports all connected agents again, without delaying one that connects meanwhile', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const reports: string[][] = [];
+  const link = { unary: async (_method: unknown, { agents }) => void reports.push(agents.map(({ agent }) => agent)) };
+  const inventory = new AgentInventory({ link, isAttached: () => true });
+  const names = Array.from({ length: 1_200 }, (_, index) => `a${index}`);
+  inventory.reportAgain(names.values().map((agent) => ({ leaf: 'berlin', agent, nodes: [] })));
+  inventory.agentConnected({ leaf: 'berlin', agent: 'new', nodes: [] });
+  for (let round = 0; round < 10; round += 1) {
+    t.mock.timers.tick(5_000);
+    await new Promise(setImmediate);
+  }
+  assert.ok(reports[0].includes('new'));
+  assert.deepEqual(reports.flat().sort(), [...names, 'new'].sort());
+  inventory.close();
+});
+
 test('divides the report of agents with long node lists, so that a registry accepts each part', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const nodes = Array.from({ length: 2_000 }, (_, i) => tunnel.Node.fromPartial({ name: `node-${i}`.padEnd(40, 'x') }));

@@ -81,6 +81,8 @@ export class AgentInventory {
   readonly #copy: InventoryCopy;
   /** The recent queries of `findOffline`, by leaf cluster. */
   readonly #lookups = new Map<string, Promise<unknown>>();
+  /** The connected agents that `reportAgain` has yet to report. */
+  #backlog: Iterator<PendingReport['hello']> | undefined;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(deps: AgentInventoryDeps) {
@@ -97,6 +99,12 @@ export class AgentInventory {
     if (why === undefined || (cause === 'goodbye' && detail !== 'leaving')) return;
     const presence = hello.presence && { ...hello.presence, wasStopped: cause === 'goodbye' };
     this.#add({ hello: { ...hello, presence }, left: { at: now(), why } });
+  }
+
+  /** Reports agents that have stayed connected, because a restore has returned their entries to the backup's state. */
+  reportAgain(connected: Iterator<PendingReport['hello']>): void {
+    this.#backlog = connected;
+    this.#addFromBacklog();
   }
 
   /**
@@ -156,6 +164,16 @@ export class AgentInventory {
   close(): void {
     clearTimeout(this.#timer);
     this.#pending.clear();
+    this.#backlog = undefined;
+  }
+
+  /** Leaves half of the next report for agents that connect or change meanwhile. */
+  #addFromBacklog(): void {
+    while (this.#backlog !== undefined && this.#pending.size < MAX_REPORTED / 2) {
+      const next = this.#backlog.next();
+      if (next.done === true) this.#backlog = undefined;
+      else this.agentConnected(next.value);
+    }
   }
 
   #add(due: PendingReport): void {
@@ -194,6 +212,7 @@ export class AgentInventory {
     } catch {
       // The registry or its store is unavailable. The next report retries.
     }
+    this.#addFromBacklog();
     this.#timer = this.#pending.size === 0 ? undefined : setTimeout(() => void this.#report(), delayMs).unref();
   }
 

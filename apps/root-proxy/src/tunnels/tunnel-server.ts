@@ -158,6 +158,10 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     return [...this.#tunnels.values()].filter(({ connection }) => connection.via !== undefined).length;
   }
 
+  reportAgentsAgain(): void {
+    this.inventory.reportAgain(this.#tunnels.values().map(describeArrival));
+  }
+
   /** Tells current and future agents to renew their certificates, unless they already have this trust generation. */
   trustChanged(generation: bigint): void {
     if (generation <= this.#trustGeneration) return;

@@ -67,7 +67,9 @@ export async function findSessions(deployment: ModelDeployment, { sessions }: St
 export async function readReport(channel: GrpcChannel, nodes: Nodes, state: State): Promise<string> {
   const rows = await readRows(channel);
   const users = new Set(comparedUsers(state).map(({ name }) => name));
-  const entries = comparedTargets(state).flatMap((target) => rows.flatMap((row) => spellOut(row, target, nodes)));
+  // The report must not list a node that its agent has withdrawn.
+  const targets = comparedTargets({ ...state, withdrawn: new Set() });
+  const entries = targets.flatMap((target) => rows.flatMap((row) => spellOut(row, target, nodes)));
   return formatReport(entries.filter(({ user, kind }) => users.has(user) && kind !== 'published'));
 }
 

@@ -15,6 +15,7 @@ export const MACHINE_EFFECTS = {
   offer: {
     succeeds: ({ withdrawn }, { host, isOffered }) => when(withdrawn.has(host) === isOffered),
     apply: ({ withdrawn }, { host, isOffered }) => (isOffered ? withdrawn.delete(host) : withdrawn.add(host)),
+    afterBackup: () => 'other',
   },
   restrictSite: {
     succeeds: () => true,

@@ -69,7 +69,7 @@ function standInForGroups(state: State, user: User, omitted: readonly string[]):
 }
 
 /** Returns the rules that restrict a site in place of the labels that the restore omits there. */
-function standInForLabels({ rules: all }: Policy, site: string, omitted: readonly [string, string][]): readonly Rule[] {
+function standInForLabels(all: readonly Rule[], site: string, omitted: readonly [string, string][]): readonly Rule[] {
   const rules = all.filter(({ leaves = ['*'] }) => leaves.some((pattern) => matches(pattern, site)));
   return omitted.flatMap(([key, value]) => {
     const selects = ({ labels = {} }: Rule): boolean => key in labels && matches(labels[key] ?? '', value);
@@ -129,10 +129,7 @@ export function restore(state: State, action: Actions['restore']): void {
     state.labels[on] = restoreLabels(state.policy, since.saved.labels[on], state.labels[on]);
     return latest.flatMap((label) => (state.labels[on][label[0]] === label[1] ? [] : { site: siteOf(on), label }));
   });
-  const standIns = [...new Set(omittedLabels.map(({ site }) => site))].flatMap((site) => {
-    const labels = omittedLabels.filter((each) => each.site === site).map(({ label }) => label);
-    return standInForLabels(state.policy, site, labels);
-  });
+  const standIns: Rule[] = [];
   const requireMfa = [...(state.policy.requireMfa ?? [])];
   for (const name of since.addedUsers) state.users.delete(name);
   for (const login of state.logins.values()) {
@@ -148,6 +145,11 @@ export function restore(state: State, action: Actions['restore']): void {
     if (noReplay) user.epoch += 1;
   }
   const { rules } = state.policy;
+  const withGroups = [...rules, ...standIns];
+  for (const [site, omitted] of Map.groupBy(omittedLabels, (each) => each.site)) {
+    const labels = omitted.map(({ label }) => label);
+    standIns.push(...standInForLabels(withGroups, site, labels));
+  }
   const added = standIns.map((rule, index) => ({ ...rule, name: `stand-in-${rules.length + index}` }));
   state.policy = { ...state.policy, rules: [...rules, ...added], ...(requireMfa.length > 0 && { requireMfa }) };
   // A restore may lose who has had a name.

@@ -52,8 +52,8 @@ export async function recordUnknownAgents(store: RegistryStore, seen: readonly s
 
 /**
  * Scans the claims for unknown agents and records those agents. The scan repeats at growing intervals while root
- * proxies reconnect. A root proxy reports an agent only when the agent connects, so agents that stayed connected during
- * the restore go unreported. Returns a function that stops the scans.
+ * proxies reconnect. Their own reports take minutes for a large fleet, and in release 0.8 omit the agents that stayed
+ * connected during the restore. Returns a function that stops the scans.
  */
 export function scanClaimsAfterRestore(store: RegistryStore): () => void {
   let timer: NodeJS.Timeout | undefined;
