@@ -132,7 +132,11 @@ test(`the rollback steps list exactly the configuration keys that ${RELEASE.name
   // That release describes the keys of an external CA on another page.
   const known = new Set([...listKeys(released.toString()), 'tls.ca', 'tls.cert', 'tls.key']);
   const current = new Set(listKeys(readFileSync(join(REPOSITORY, page), 'utf8')));
-  assert.deepEqual(new Set(UNKNOWN_KEYS), current.difference(known));
+  // A new section must be removed whole, because that release refuses it even when it is empty.
+  const listed = [...current.difference(known)].map(
+    (key) => UNKNOWN_KEYS.find((each) => key.startsWith(`${each}.`)) ?? key,
+  );
+  assert.deepEqual(new Set(UNKNOWN_KEYS), new Set(listed));
 });
 
 test(`a deployment of ${RELEASE.name} is upgraded, rolled back and upgraded again`, UNDER_SYSTEMD, async (t) => {
