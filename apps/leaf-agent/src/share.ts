@@ -87,5 +87,6 @@ export async function isListening(port: number): Promise<boolean> {
   const signal = AbortSignal.timeout(PROBE_TIMEOUT_MS);
   const result = await connectNode({ address: { host: LOOPBACK, port }, timeoutMs: PROBE_TIMEOUT_MS, signal });
   if (result.kind === 'connected') result.socket.destroy();
-  return result.kind === 'connected' || result.outcome === 'timed-out';
+  // The outcome is `refused` even if only one address refused and the other ran out of time.
+  return result.kind === 'connected' || result.outcome === 'timed-out' || signal.aborted;
 }
