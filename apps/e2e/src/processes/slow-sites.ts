@@ -237,7 +237,7 @@ async function recoverJournal(name: string): Promise<object> {
   return { problems };
 }
 
-/** The release is a padded copy of /bin/sh, which exits at once and is rolled back. */
+/** The release is a padded copy of /bin/ls. It answers `--version`, but exits at once as an agent and is rolled back. */
 async function downloadRelease(name: string): Promise<object> {
   // Only a machine that has joined can be upgraded.
   const token = await run([...xylemCommand(), 'tokens', 'add', '--site', name, ...adminFlags]);
@@ -275,7 +275,7 @@ const { values, positionals } = parseArgs({ options: { encrypt: { type: 'boolean
 const identity = await generateIdentity();
 const recipients = [await identityToRecipient(identity)];
 const downloads = mkdtempSync(join(tmpdir(), 'xylem-releases-'));
-const release = gzipSync(Buffer.concat([readFileSync('/bin/sh'), randomBytes(500_000)]));
+const release = gzipSync(Buffer.concat([readFileSync('/bin/ls'), randomBytes(500_000)]));
 writeFileSync(join(downloads, `xylem-90.0.0-${ownExecutablePlatform()}.gz`), release);
 execFileSync('ip', ['link', 'set', 'lo', 'up']);
 const rig = await Rig.create({ policy: createPolicy(), proxy: { downloads: { dir: downloads } } });
